@@ -32,7 +32,7 @@ impl Link for Linkers {
 
     fn link(&self, compiled: Compiled) -> Result<Plugin> {
         let Compiled { engine, sha256, code, data_files } = compiled;
-        let mut plugin = match code {
+        let plugin = match code {
             CompiledCode::Transform { component, export, needs } => {
                 Plugin::new(engine, sha256, export, needs, self.transforms.instantiate_pre(&component)?)
             }
@@ -43,8 +43,7 @@ impl Link for Linkers {
                 Ok(Plugin::redpanda(engine, sha256, self.redpanda.link(&module)?))
             }
         }?;
-        plugin.data_files = data_files.into();
-        Ok(plugin)
+        Ok(plugin.with_data_files(data_files))
     }
 }
 

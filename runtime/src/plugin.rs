@@ -78,6 +78,10 @@ pub(crate) use usage::{CallUsage, InstanceUsage, PluginUsage, VersionUsage};
 pub(crate) use usage_metrics::{UsageFamilies, family};
 pub(crate) use wasi::link as link_wasi;
 
+/// With these empty data files, a build tells the host what the imports of a plugin don't show.
+const NO_CALLS: &str = ".millstream/no-calls";
+const GUESSED_TCP: &str = ".millstream/guessed-tcp";
+
 /// A compiled and linked component or module that follows its contract.
 #[derive(Clone)]
 pub struct Plugin {
@@ -263,6 +267,20 @@ impl Plugin {
         self.has_state
     }
 
+    pub(crate) fn with_data_files(mut self, data_files: DataFiles) -> Self {
+        self.data_files = data_files.into();
+        if self.has_marker(GUESSED_TCP) {
+            self.needs.remove(&Capability::Tcp);
+        }
+        self
+    }
+
+    /// True if the plugin imports TCP connections. If its build has only guessed that its code opens any, they are not
+    /// among its needs: it runs without a grant, and each connection is then refused.
+    pub(crate) fn may_connect(&self) -> bool {
+        self.runner_imports(|name| name.starts_with("millstream:tcp/"))
+    }
+
     /// Returns the same code as a plugin that gets neither stores nor timers.
     pub(crate) fn without_state(&self) -> Self {
         Self { has_state: false, has_timers: false, ..self.clone() }
@@ -273,9 +291,13 @@ impl Plugin {
         self.instance_pre().is_some_and(|pre| imports(&self.engine, pre, calls::INTERFACES))
     }
 
-    /// True if the plugin's script makes no calls, although its engine imports them. Its build says so with an empty file.
+    /// True if the plugin's script makes no calls, although its engine imports them.
     pub(crate) fn leaves_calls_unused(&self) -> bool {
-        self.has_data_files() && self.data_files.find(Default::default(), ".millstream/no-calls").is_some()
+        self.has_marker(NO_CALLS)
+    }
+
+    fn has_marker(&self, path: &str) -> bool {
+        self.has_data_files() && self.data_files.find(Default::default(), path).is_some()
     }
 
     pub fn has_data_files(&self) -> bool {

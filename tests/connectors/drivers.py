@@ -71,14 +71,14 @@ def plugin(node, language, driver, port, grant=None, **config):
 
 @contextlib.contextmanager
 def running(node, name, plugins):
-    """Runs a sink for each plugin, on the topic NAME."""
+    """Runs a sink for each plugin, on the topic NAME. Yields the text that `apply` has printed."""
     topics = {name: {"partitions": 3}} | {f"{name}.{one}": {"partitions": 1} for one in plugins}
     usual = {"from": name, "queue": {"order": "key", "retry": "200ms"}}
     sinks = {one: usual | {"plugin": one, "on_error": {"dead_letter": f"{name}.{one}"}} for one in plugins}
     done = node.attempt("apply", node.write({"pipeline": name, "topics": topics, "plugins": plugins, "sinks": sinks}))
     assert done.returncode == 0 and '"tcp" of' not in done.stdout + done.stderr, done.stdout + done.stderr
     try:
-        yield
+        yield done.stdout + done.stderr
     except AssertionError:
         print(node.run("status"), node.log()[-3000:])
         raise
@@ -190,15 +190,42 @@ def test_no_socket_reaches_a_host_without_a_grant(node, _files):
     with Mock(lambda _: None) as granted, Mock(lambda _: None) as other:
         for language in CHOSEN:
             drivers = [PLAIN[language], *(driver for kind in DRIVERS.values() for driver in kind[language])]
-            for number, driver in enumerate(drivers):
+            plugins = [plugin(node, language, driver, other.port, f"localhost:{granted.port}") for driver in drivers]
+            for number, own in enumerate([*plugins, plugins[-1] | {"grants": {}}]):
                 name = f"ungranted-{language}-{number}"
-                with running(
-                    node, name, {"s": plugin(node, language, driver, other.port, f"localhost:{granted.port}")}
-                ):
+                with running(node, name, {"s": own}):
                     send(node, name, [("1", "a")])
                     until_status(node, f"grants no connection to localhost:{other.port}")
                     equal([], node.records(f"{name}.s"))
         equal(0, other.connections)
+
+
+# Before the SDKs had sockets, such plugins ran without a grant.
+UNUSED_SOCKETS = {
+    "js": ("plugin.ts", 'import net from "node:net";\nif (process.env.NEVER) net.connect(1);\n'),
+    "python": ("plugin.py", "import socket\nunused = socket.create_connection\n"),
+    "go": ("unused.go", 'package main\nimport "net"\nvar Unused = net.Dial\n'),
+}
+
+
+@not_in_gate
+def test_sockets_that_are_never_opened_need_no_grant(node, _files):
+    async def answer(request):
+        request.reply("ok")
+
+    service = Service(answer)
+    for language in UNUSED_SOCKETS.keys() & LANGUAGES:
+        name = f"unused-{language}"
+        directory = project(node, language, "posts", name)
+        file, code = UNUSED_SOCKETS[language]
+        with (directory / file).open("a") as source:
+            source.write(code)
+        own = {"file": build(node, directory), "config": {"url": service.url}, "grants": {"http": [service.url]}}
+        with running(node, name, {"s": own}) as warnings:
+            assert 'opens sockets, but no grant "tcp"' in warnings, warnings
+            send(node, name, [("1", language)])
+            body = language.encode()
+            eventually(lambda body=body: any(request.body == body for request in service.requests), "it has posted")
 
 
 @not_in_gate

@@ -26,8 +26,8 @@ ROLES = {"window": "count", "consumer": "sink", "posts": "sink", "queue": "sink"
 ROLES |= {"drivers": "sink", "lines": "source"}
 
 
-def project(node, language, job):
-    name = f"{language}-{job}"
+def project(node, language, job, name=None):
+    name = name or f"{language}-{job}"
     os.chdir(node.directory)
     node.run("plugin", "new", name, "--lang", language, "--role", ROLES.get(job, "transform"))
     source = Path(__file__).parents[1] / "languages" / language / job

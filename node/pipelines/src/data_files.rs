@@ -6,6 +6,18 @@ use std::{fs, io};
 use millstream_runtime::engine::DATA_FILE_SECTION;
 use millstream_runtime::limits::PLUGIN_BYTES_MAX;
 use wasm_encoder::{CustomSection, Section as _};
+use wasmparser::{Parser, Payload};
+
+/// Gives a component the data files of the module from which it was made. The host does not look for them in modules.
+pub fn copy(module: &[u8], component: &mut Vec<u8>) {
+    for payload in Parser::new(0).parse_all(module).map_while(Result::ok) {
+        if let Payload::CustomSection(section) = payload
+            && section.name().starts_with(DATA_FILE_SECTION)
+        {
+            CustomSection { name: section.name().into(), data: section.data().into() }.append_to(component);
+        }
+    }
+}
 
 /// Adds the file `path` of the directory `dir`, or all files below `path` that are not hidden.
 pub fn add(plugin: &mut Vec<u8>, dir: &Path, path: &Path) -> io::Result<()> {

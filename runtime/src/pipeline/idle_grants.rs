@@ -1,4 +1,5 @@
-//! Warns of grants and settings that have no effect, because the plugin lacks the import that would use them.
+//! Warns of grants and settings that have no effect, because the plugin lacks the import that would use them, and of
+//! a grant that the plugin may miss.
 
 use super::load::LoadedVersion;
 use crate::batch::Position;
@@ -32,7 +33,7 @@ pub(super) fn check_effects(
     for (is_idle, key, why) in [
         (!grants.http.is_empty() && lacks(Capability::Http) && !calls, "the grant \"http\"", no_requests),
         (
-            !grants.tcp.is_empty() && lacks(Capability::Tcp),
+            !grants.tcp.is_empty() && !plugin.may_connect(),
             "the grant \"tcp\"",
             "the plugin opens no connections",
         ),
@@ -65,5 +66,14 @@ pub(super) fn check_effects(
             };
             problems.warning(declared.place, message, Some(help.to_owned()));
         }
+    }
+    if plugin.may_connect() && lacks(Capability::Tcp) && grants.tcp.is_empty() {
+        let message = format!(
+            "plugin {:?} has code that opens sockets, but no grant \"tcp\": its connections will be refused",
+            declared.name
+        );
+        let help = "add \"grants: {tcp: [HOST:PORT]}\". If that code never runs, you can build the plugin without \
+                    sockets, as the build's note says";
+        problems.warning(declared.place, message, Some(help.to_owned()));
     }
 }

@@ -238,6 +238,6 @@ test("only a source or sink that may connect imports TCP", async (context) => {
   const transform = 'export default transform(() => require("net").connect(1));';
   assert.equal(await importsTcp(transform), false);
   assert.equal(warn.mock.callCount(), 1);
-  assert.match(warn.mock.calls[0].arguments[0], /needs a tcp grant.*"sockets": false/);
+  assert.match(warn.mock.calls[0].arguments[0], /need a tcp grant.*"sockets": false/);
   assert.match((await run(transform, ["a"])).rejected[0].reason, /only sources and sinks have sockets/);
 });

@@ -23,7 +23,9 @@ try {
   const isProfile = process.env.MILLSTREAM_PROFILE === "1";
   const { script, lines } = isProfile ? await (await import("./profile.js")).withProfiler(bundled) : bundled;
   const files = [dataFile(".millstream/plugin.js", script), dataFile(".millstream/lines.json", lines)];
-  const world = worldOf(bundled.script);
+  const { guessesSockets, ...world } = worldOf(bundled.script);
+  // The host then runs the plugin without a tcp grant, as it did before the SDK had sockets.
+  if (guessesSockets) files.push(dataFile(".millstream/guessed-tcp", ""));
   files.push(...(await dateFiles(world.locales, bundled.script)));
   writeFileSync("plugin.wasm", Buffer.concat([await engineFor(world), ...files]));
 } catch (error) {

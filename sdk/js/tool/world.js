@@ -8,7 +8,7 @@ const TRANSFORM = "millstream:plugin/transform-batch@0.2.0";
 const RUN = "millstream:plugin/run@0.2.0";
 const TCP = "millstream:tcp/tcp@0.5.0";
 const SOCKETS_NOTE =
-  'note: the plugin needs a tcp grant, because it or a package opens sockets. If that code never runs, add "millstream": { "sockets": false } to package.json';
+  'note: the plugin or a package opens sockets, which need a tcp grant. If that code never runs, you can add "millstream": { "sockets": false } to package.json';
 const EXPORT = /\/(transform-batch|run|description|comparison|diagnostics|tables|cleanup)@/;
 
 /** They need no grant. With them in each engine, fewer edits need another one. */
@@ -23,7 +23,7 @@ const ALWAYS = [
 
 /**
  * @param {string} script
- * @returns {World}
+ * @returns {World & { guessesSockets: boolean }}
  */
 export function worldOf(script) {
   const names = new Set([...ALWAYS, ...(script.match(/(?<=")millstream:[a-z-]+\/[a-z-]+@[\d.]+(?=")/g) ?? [])]);
@@ -41,7 +41,8 @@ export function worldOf(script) {
   const settings = JSON.parse(readIfThere("package.json") || "{}").millstream ?? {};
   const hasSockets = names.has(RUN) && (settings.sockets ?? /"node:(net|tls)\?connects"/.test(script));
   if (hasSockets) names.add(TCP);
-  if (hasSockets && !settings.sockets) console.warn(SOCKETS_NOTE);
+  const guessesSockets = hasSockets && !settings.sockets;
+  if (guessesSockets) console.warn(SOCKETS_NOTE);
   const sorted = [...names].sort();
   const usesIntl = /\bIntl\b|\.toLocale(Date|Time)?String\(/.test(script);
   return {
@@ -50,5 +51,6 @@ export function worldOf(script) {
     locales: usesIntl ? ["en", "en-US", ...(settings.locales ?? [])] : [],
     collates: script.includes("localeCompare"),
     hasSockets,
+    guessesSockets,
   };
 }

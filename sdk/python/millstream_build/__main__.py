@@ -18,11 +18,12 @@ UNUSED_SUFFIXES = {".pyc", ".pyi", ".pyx", ".pxd", ".c", ".h"}
 
 def build(project: Path, sockets: bool | None) -> None:
     # This finds mistakes in the imports before the slow steps.
-    world.derive(project, sockets=False)
+    certain_world = world.derive(project, sockets=bool(sockets))
     work = project / "build/python"
     venv = tools.install()
     installed = packages.install(venv, project / "requirements.txt", work / "packages")
-    engine_dir = engine.provide(venv, world.derive(project, installed, sockets))
+    whole_world = world.derive(project, installed, sockets)
+    engine_dir = engine.provide(venv, whole_world)
     write_tree(work / "bindings", read_tree(engine_dir / "bindings"))
 
     own = {str(file.relative_to(project)): file.read_bytes() for file in sources(project, NOT_SOURCES)}
@@ -51,6 +52,9 @@ def build(project: Path, sockets: bool | None) -> None:
         if not any(map(world.may_call, modules)):
             # Each engine imports the interface for calls, so only this tells the host that a grant of HTTP is idle.
             output.write(section("millstream:file:.millstream/no-calls", b""))
+        if whole_world != certain_world:
+            # The host then runs the plugin without a tcp grant, as it did before the SDK had sockets.
+            output.write(section("millstream:file:.millstream/guessed-tcp", b""))
         for name, tree in trees.items():
             for path, content in tree.items():
                 output.write(section(f"millstream:file:.millstream/{name}/{path}", content))

@@ -87,13 +87,12 @@ def find_dialer(packages: Path) -> str | None:
 
 
 def has_sockets(names: set[str], packages: Path | None) -> bool:
-    if any(DIALS.search(f"{name}(".encode()) for name in names):
-        return True
-    dialer = packages and find_dialer(packages)
+    is_own = any(DIALS.search(f"{name}(".encode()) for name in names)
+    dialer = "the plugin" if is_own else packages and find_dialer(packages)
     if dialer:
         say(
-            f"note: the plugin needs a tcp grant, because {dialer} opens sockets. If that code never runs, "
-            'add "--no-sockets" to the command in plugin.toml'
+            f"note: {dialer} opens sockets, which need a tcp grant. If that code never runs, "
+            'you can add "--no-sockets" to the command in plugin.toml'
         )
     return bool(dialer)
 

@@ -41,7 +41,7 @@ def test_a_sink_needs_no_output_topic_and_can_have_a_queue(tmp_path):
         ("source; from asyncio import open_connection", "", None, True),
     ],
 )
-def test_only_code_that_connects_needs_a_tcp_grant(tmp_path, plugin, package, choice, has_tcp):
+def test_only_code_that_connects_gets_sockets(tmp_path, plugin, package, choice, has_tcp):
     (tmp_path / "plugin.py").write_text(f"from millstream import {plugin}")
     (tmp_path / "packages/driver").mkdir(parents=True)
     (tmp_path / "packages/driver/net.py").write_text(package)

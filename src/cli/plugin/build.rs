@@ -128,7 +128,9 @@ fn component(project: &Project) -> Result<Vec<u8>, Failure> {
     let adapter = (WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME, WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER);
     let encoder = ComponentEncoder::default().validate(true).module(&module).map_err(unfit)?;
     let mut encoder = encoder.adapter(adapter.0, adapter.1).map_err(unfit)?;
-    encoder.encode().map_err(unfit)
+    let mut component = encoder.encode().map_err(unfit)?;
+    data_files::copy(&module, &mut component);
+    Ok(component)
 }
 
 /// Returns true if the module says which component it becomes: then bindings of the contract were compiled in. Returns

@@ -53,7 +53,8 @@ func build(tags string, sockets *bool) error {
 		tags += ",millstream_http"
 	}
 	wanted := patches
-	if hasSockets(packages, sockets) {
+	importsTCP := hasSockets(packages, sockets)
+	if importsTCP {
 		tags += ",millstream_sockets"
 		wanted = slices.Concat(patches, socketPatches)
 	}
@@ -70,6 +71,11 @@ func build(tags string, sockets *bool) error {
 		"-overlay="+overlay, linker, "-o", module, ".")
 	if err != nil {
 		return errors.Join(err, explainCgo(tags))
+	}
+	if importsTCP && sockets == nil {
+		if err := markAsGuess(module); err != nil {
+			return err
+		}
 	}
 	return errors.Join(shortenJumps(module), writeWorld(packages))
 }

@@ -8,6 +8,7 @@ import (
 	"go/token"
 	"log"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -23,10 +24,23 @@ func hasSockets(packages map[string]*goPackage, chosen *bool) bool {
 	}
 	dialer := findDialer(packages)
 	if dialer != "" {
-		log.Printf("note: the plugin needs a tcp grant, because %s opens sockets. If that code never runs, "+
-			"add \"-sockets=false\" to the command in plugin.toml", dialer)
+		log.Printf("note: %s opens sockets, which need a tcp grant. If that code never runs, "+
+			"you can add \"-sockets=false\" to the command in plugin.toml", dialer)
 	}
 	return dialer != ""
+}
+
+// markAsGuess adds an empty data file to a module. The host then runs it without a tcp grant, as it did before the SDK
+// had sockets.
+func markAsGuess(path string) error {
+	const name = "millstream:file:.millstream/guessed-tcp"
+	module, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	// A custom section has the id 0, its size, and the size of its name. Sizes below 128 take one byte.
+	module = append(module, 0, byte(1+len(name)), byte(len(name)))
+	return os.WriteFile(path, append(module, name...), 0o666)
 }
 
 // findDialer returns the path of a package that opens sockets, or "".

@@ -1,4 +1,4 @@
-// Checks which code needs a tcp grant.
+// Checks which code gets sockets.
 
 package main
 

@@ -1,7 +1,7 @@
 //go:build millstream_sockets
 
-// Connects the package net to the host. The build sets the tag only for plugins that open sockets, because a component
-// that imports millstream:tcp needs the grant.
+// Connects the package net to the host. The build sets the tag only for plugins that open sockets, because the host
+// expects a grant for a component that imports millstream:tcp.
 
 package runner
 

@@ -72,7 +72,11 @@ func TestADialWaitsForAFreeConnection(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	time.AfterFunc(time.Millisecond, func() { _ = last.Close() })
-	echo(t)
+	next, err := Dial(t.Context(), "tcp", "db.invalid:1", time.Time{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = next.Close()
 }
 
 func TestOnlyAFailedConnectionTurnsARejectionIntoARetry(t *testing.T) {
