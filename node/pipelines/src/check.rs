@@ -11,6 +11,7 @@ mod dropped_checks;
 pub(crate) mod duplicates;
 mod feeds;
 pub(crate) mod known_topics;
+mod legacy;
 pub(crate) mod level;
 pub(crate) mod losses;
 mod new_grants;

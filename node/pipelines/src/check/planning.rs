@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::building::Building;
 use super::known_topics::{KnownTopics, MissingTopics};
+use super::legacy::legacy_parts;
 use super::{Checker, FileOptions};
 use crate::backend::{ClusterLevel, Snapshot};
 use crate::checkpoints::require_level;
@@ -67,6 +68,8 @@ impl Checker {
         let mut written = spec.unsplit();
         written.may_extend_states = *building == Building::Never && require_level(&self.node).is_ok();
         written.amendable_queries = building.amendable_queries(snapshot, &spec.name);
+        written.legacy_parts =
+            legacy_parts(spec, snapshot, self.node.peers.cluster_level().current, *building);
         written.found = super::columns::within_level(&*self.node.peers, spec, found.clone())?;
         self.uploads
             .add_builtins(&written, &mut request.plugins, preview.is_none())

@@ -6,7 +6,7 @@ use millstream_api::graph::NodeKind;
 use millstream_api::name_of;
 use millstream_runtime::batch::Position;
 use millstream_runtime::grants::RunnerKind;
-use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Place, Shuffle, StageDefinition};
+use millstream_runtime::pipeline::{OnErrorSpec, PipelineSpec, Place, Rules, Shuffle, StageDefinition};
 use millstream_runtime::stage::{Delivery, REPARTITION_PREFIX, StoredName, repartition_topic};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -42,6 +42,8 @@ pub(crate) struct Part {
     pub(crate) reads_events: bool,
     #[serde(default)]
     pub(crate) shuffle: Shuffle,
+    #[serde(default, skip_serializing_if = "Rules::is_legacy")]
+    pub(crate) rules: Rules,
     /// The topics of its tables.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) tables: Vec<String>,
@@ -168,6 +170,7 @@ impl Part {
             reads_events: !halves().any(StageDefinition::reads_rows),
             query: QueryPart::of(spec, stage),
             shuffle: Shuffle::of(stage),
+            rules: stage.reading.rules,
             name: stage.name.clone(),
             kind,
             stored_as,

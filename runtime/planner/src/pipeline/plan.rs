@@ -16,6 +16,7 @@ mod outdated;
 mod planner;
 mod queries;
 pub mod release_0_3;
+mod rules;
 mod shuffle;
 mod upstream;
 
@@ -31,6 +32,7 @@ pub use self::outdated::{Outdated, OutdatedStages, outdated_stages};
 pub use self::planner::writes;
 pub(super) use self::queries::PlannedQuery;
 pub use self::queries::{FoundColumns, Original, input_kind, known_columns};
+pub use self::rules::Rules;
 pub use self::shuffle::Shuffle;
 pub use self::upstream::{Upstream, upstream};
 use super::order::bits;
@@ -91,6 +93,15 @@ struct Facts {
     /// The columns of the queries' inputs, by topic. The next plan uses them if their server is down.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     found: BTreeMap<String, Columns>,
+    /// The parts with [`Rules::Current`]. They need cluster level 5.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    current: BTreeSet<String>,
+}
+
+impl Facts {
+    fn rules_of(&self, part: &str) -> Rules {
+        if self.current.contains(part) { Rules::Current } else { Rules::Legacy }
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -135,6 +146,8 @@ impl Step {
 pub struct Reading {
     /// The stage's `read`.
     pub stated: Option<Kind>,
+    /// It is set once the stage has its plan.
+    pub rules: Rules,
     pub(super) has_by: bool,
     /// True if its `by` gives records other keys.
     pub(super) changes_keys: bool,
@@ -256,6 +269,10 @@ impl Plan {
     /// Returns the running description of a part's first plugin, if a shuffle may be narrowed for it.
     pub fn narrowed_for(&self, part: &str) -> Option<&Description> {
         self.running().get(part)?.first().filter(|_| self.may_narrow)
+    }
+
+    pub fn rules_of(&self, part: &str) -> Rules {
+        self.facts.rules_of(part)
     }
 
     pub(super) fn is_regrouped(&self, part: &str) -> bool {

@@ -98,6 +98,8 @@ pub struct PipelineSpec {
     pub may_extend_states: bool,
     /// Set likewise to the queries that may keep their totals when their conditions or the arguments of aggregates change.
     pub amendable_queries: Vec<String>,
+    /// Set likewise to the parts that keep [`Rules::Legacy`](super::plan::Rules::Legacy).
+    pub legacy_parts: Vec<String>,
     pub functions: Vec<FunctionSpec>,
     /// The schemas of the topics. Each comes after those that it refers to.
     pub schemas: Vec<SchemaSpec>,
@@ -126,6 +128,7 @@ impl PipelineSpec {
             found: BTreeMap::new(),
             may_extend_states: false,
             amendable_queries: Vec::new(),
+            legacy_parts: Vec::new(),
             functions: Vec::new(),
             schemas: Vec::new(),
             plugins: Vec::new(),

@@ -41,6 +41,8 @@ pub fn make_plan(
 ) -> (Plan, Vec<Problem>) {
     let config_of: TopicConfig<'_> = &|topic, key| cluster.topics.config_of(topic, key);
     let mut facts = of_cluster(spec, config_of, cluster.others);
+    let names = spec.stages.iter().map(|part| part.name.clone());
+    facts.current = names.filter(|name| !spec.legacy_parts.contains(name)).collect();
     let mut problems = Problems::new(&spec.file);
     for part in &spec.stages {
         if part.sql.is_some() {

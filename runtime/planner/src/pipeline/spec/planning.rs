@@ -46,7 +46,10 @@ pub fn parse_planned(file: &str, text: &str, plan: &Plan) -> Result<PipelineSpec
         problems.error(Place::default(), "a later release has planned this pipeline", Some(remedy));
         return Err(problems.into_sorted());
     }
-    let spec = parse_with(file, text, yaml_options(), 2, Planning::Planned(plan))?;
+    let mut spec = parse_with(file, text, yaml_options(), 2, Planning::Planned(plan))?;
+    for stage in &mut spec.stages {
+        stage.reading.rules = plan.rules_of(stage.name_in_file());
+    }
     Ok(PipelineSpec { plan: Some(Arc::new(plan.clone())), ..spec })
 }
 

@@ -116,6 +116,7 @@ impl Splitter<'_> {
                 Planning::Unsplit => return vec![stage],
                 Planning::Release0_3 => {}
                 Planning::Planned(plan) => {
+                    stage.reading.rules = plan.rules_of(&stage.name);
                     stage.reading.is_regrouped = plan.is_regrouped(&stage.name);
                     stage.reading.only_inserts = plan.only_inserts(&stage);
                     stage.reading.checked_upstream = plan.checked_upstream(&stage);
