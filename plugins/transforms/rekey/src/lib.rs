@@ -17,9 +17,12 @@
 //! Value, headers and timestamp stay. A record is rejected if one of the fields is missing or null, or if the value is
 //! not JSON.
 
+mod columns;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use columns::Columns;
 use millstream_sdk::description::{CHANGE_HEADER, Description, Keys, ROW_HEADER, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{FieldPath, JsonFields};
@@ -33,7 +36,8 @@ const OWN_KEY: &str = "$key";
 /// In a repartition topic, these headers give a record's key, source and originals, and mark a row. So no producer may set them.
 const HOST_HEADERS: [&str; 4] = [KEY_HEADER, "__by.source", "__by", ROW_HEADER];
 
-/// The host sets `groups`, `everywhere`, `key_header` and `source_header` in the stages that write its repartition topics.
+/// The host sets `groups`, `everywhere`, `columns`, `plain`, `key_header` and `source_header` in the stages that write
+/// its repartition topics.
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
@@ -43,6 +47,12 @@ struct Config {
     groups: Option<Vec<Group>>,
     /// Takes the records as rows of tables, and leaves those of these topics without a key.
     everywhere: Option<Vec<String>>,
+    /// With `everywhere`: the columns that the keys of all rows get.
+    #[schema(Option<serde_json::Value>)]
+    columns: Option<Columns>,
+    /// Replaces a key that is JSON with one value, like `"EUR"` or `{"id":7}`, by that value. Default: `false`.
+    #[serde(default)]
+    plain: bool,
     /// The name of a header that gets the record's own key. The fields of `by` are then compared as builtin:dedupe does it.
     key_header: Option<String>,
     /// The name of a header that gets `TOPIC PARTITION OFFSET`.
@@ -69,6 +79,8 @@ struct Rekey {
     /// Replaces `keys`, with the name of the header for the record's own key.
     identity: Option<(Identity, String)>,
     everywhere: Option<Vec<String>>,
+    columns: Option<Columns>,
+    is_plain: bool,
     envelopes: Envelopes,
     source_header: Option<String>,
 }
@@ -123,6 +135,8 @@ impl Transform for Rekey {
             keys,
             identity,
             everywhere: config.everywhere,
+            columns: config.columns,
+            is_plain: config.plain,
             envelopes: Envelopes::new()?,
             source_header: config.source_header,
         })
@@ -145,9 +159,13 @@ impl Transform for Rekey {
                             "a row of the table has no key: write its records with keys",
                         ));
                     }
-                    output = shuffle::output(&record, record.key(), change.exists, output);
                     let is_everywhere = self.everywhere.iter().flatten().any(|of| of == topic);
-                    record.key().filter(|_| !is_everywhere).map(|key| plain_key(key, true)).transpose()?
+                    let plain = record.key().filter(|_| !is_everywhere).map(|key| plain_key(key, true));
+                    let plain = plain.transpose()?;
+                    let arranged = self.arranged(&record, plain.as_deref(), change.exists)?;
+                    output =
+                        shuffle::output(&record, arranged.as_deref().or(record.key()), change.exists, output);
+                    arranged.or(plain)
                 }
                 (Some((identity, name)), _) => {
                     output = match record.key() {
@@ -164,6 +182,10 @@ impl Transform for Rekey {
                     {
                         output = output.null_value().header(CHANGE_HEADER, "t");
                         None
+                    }
+                    Ok(key) if self.is_plain => {
+                        let key = key.as_deref().map(str::as_bytes).or(record.key());
+                        key.map(|key| plain_key(key, true)).transpose()?
                     }
                     Ok(Some(Cow::Borrowed(key))) => {
                         output = output.key(key);
@@ -185,6 +207,18 @@ impl Transform for Rekey {
                 output.header(name.as_str(), format!("{topic} {} {}", record.partition(), record.offset()));
         }
         output.emit()
+    }
+}
+
+impl Rekey {
+    /// Returns the key of a row in a join, if that is not its plain key.
+    fn arranged(&self, record: &Record<'_>, plain: Option<&[u8]>, exists: bool) -> Result<Option<Vec<u8>>> {
+        let Some((columns, plain)) = self.columns.as_ref().zip(plain) else { return Ok(None) };
+        match columns.arrange(record, plain) {
+            // The join has no row with such a key.
+            Err(_) if !exists => Ok(None),
+            arranged => arranged,
+        }
     }
 }
 

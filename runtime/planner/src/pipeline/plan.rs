@@ -9,6 +9,7 @@
 
 mod edge;
 mod facts;
+mod key_columns;
 mod lags;
 mod lost_order;
 mod optional_state;
@@ -28,6 +29,7 @@ use serde::{Deserialize, Serialize};
 
 use self::edge::Edge;
 pub use self::facts::{Cluster, check_description, make_plan};
+use self::key_columns::JoinKey;
 pub use self::outdated::{Outdated, OutdatedStages, outdated_stages};
 pub use self::planner::writes;
 pub(super) use self::queries::PlannedQuery;
@@ -96,6 +98,9 @@ struct Facts {
     /// The parts with [`Rules::Current`]. They need cluster level 5.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     current: BTreeSet<String>,
+    /// By the names of joins of tables. They need the current rules.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    join_keys: BTreeMap<String, JoinKey>,
 }
 
 impl Facts {
@@ -298,6 +303,10 @@ impl Plan {
     /// True if a stage continues totals in which release 0.3 has counted rows as events.
     pub fn has_old_totals(&self, part: &str) -> bool {
         self.facts.old_totals.contains(part)
+    }
+
+    pub(super) fn join_key(&self, part: &str) -> Option<&JoinKey> {
+        self.facts.join_keys.get(part)
     }
 
     pub(super) fn planned_query(&self, part: &str) -> Option<&PlannedQuery> {

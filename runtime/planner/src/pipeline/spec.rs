@@ -46,6 +46,7 @@ pub use self::planning::parse_planned;
 pub use self::queue::parse_queue;
 pub use self::repartition::Repartition;
 use self::repartition::Splitter;
+pub(super) use self::repartition::fields_in;
 pub(super) use self::schemas::{COMPATIBILITY_LEVELS, SCHEMA_KEYS};
 pub use self::schemas::{ReferenceSpec, SchemaFormat, SchemaSpec};
 pub use self::signatures::FunctionSpec;
@@ -219,6 +220,8 @@ pub struct StageDefinition {
     pub to: Vec<(String, Place)>,
     pub group: String,
     pub parallelism: u32,
+    /// The fields of a stage's `by`. Empty if it has none, or other ones for each input.
+    pub by: Vec<String>,
     pub on_error: OnErrorSpec,
     /// Only used by stages.
     pub retry: RetryPolicy,
@@ -445,6 +448,7 @@ fn common_keys(
         standby: u32::try_from(standby).unwrap_or(0),
         group: group.map_or_else(|| format!("{pipeline}.{name}"), |(group, _)| group),
         parallelism: u32::try_from(parallelism).unwrap_or(1),
+        by: Vec::new(),
         on_error: on_error?,
         retry,
         compression,

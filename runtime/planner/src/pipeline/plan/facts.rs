@@ -58,6 +58,7 @@ pub fn make_plan(
     facts.found.extend(found);
     plan_queries(spec, cluster.others, &mut facts, &mut problems);
     check_compacted_results(spec, &facts, config_of, &mut problems);
+    facts.join_keys = super::key_columns::join_keys(spec, &facts, cluster.others, &mut problems);
     facts.old_totals = continued_totals(spec, &facts, &old_totals(spec, cluster.others));
     hash_new_keys(spec, cluster.others, shuffles, &mut facts);
     keep_shuffles(spec, shuffles, &mut facts, &mut problems);

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millstream_base::gather::Gather as _;
-use millstream_description::Takes;
+use millstream_description::{Description, Takes};
 
 use super::super::problem::{Problems, Severity};
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use super::facts::{TopicConfig, of_cluster};
+use super::key_columns::join_keys;
 use super::planner::decide;
 use super::{PartPlan, Plan};
 use crate::stage::Deletes;
@@ -62,7 +63,24 @@ pub fn outdated_stages(mut all: Vec<PipelineSpec>, config_of: TopicConfig<'_>) -
             break;
         }
     }
+    for spec in &all {
+        for join in joins_with_other_keys(spec, &all) {
+            let message = "the key of one of its tables has other columns now, so it could pair the wrong rows: apply \
+                           its file again";
+            let outdated = Outdated { message: message.to_owned(), stops: true };
+            found.entry(spec.name.clone()).or_default().insert(join, outdated);
+        }
+    }
     found
+}
+
+/// Returns the joins that were planned before another pipeline has given an input the key that it has now.
+fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> Vec<String> {
+    let has_join = spec.stages.iter().flat_map(StageDefinition::descriptions).any(Description::joins_tables);
+    let Some(plan) = spec.plan.as_ref().filter(|_| has_join) else { return Vec::new() };
+    let mut keys = join_keys(&spec.unsplit(), &plan.facts, all, &mut Problems::new(""));
+    keys.retain(|join, now| now.is_missed_by(plan.join_key(join)));
+    keys.into_keys().collect()
 }
 
 /// Compares the stages as they run with the decisions and the problems of a new plan.

@@ -124,6 +124,7 @@ fn finish(
         plugins,
         to: vec![topic],
         parallelism: u32::try_from(parallelism).unwrap_or(1),
+        by: Vec::new(),
         on_error,
         ..StageDefinition::default()
     })

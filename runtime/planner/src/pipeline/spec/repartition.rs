@@ -112,6 +112,7 @@ impl Splitter<'_> {
             let by = by.map(|by| (keys(by, &stage, &what, problems), by.place));
             stage.reading.has_by = by.is_some();
             stage.reading.changes_keys = by.as_ref().is_some_and(|(by, _)| *by != json!([OWN_KEY]));
+            stage.by = by.as_ref().map(|(by, _)| fields_in(by)).unwrap_or_default();
             match self.planning {
                 Planning::Unsplit => return vec![stage],
                 Planning::Release0_3 => {}
@@ -138,6 +139,9 @@ impl Splitter<'_> {
     ) -> Option<Writing> {
         let by_keys = |by: Json, plugins, place| {
             let mut rekey = json!({ "by": by });
+            if compares_keys_with_fields(stage, &by) {
+                rekey["plain"] = true.into();
+            }
             if stage.from.len() > 1 {
                 rekey["source_header"] = SOURCE_HEADER.into();
             }
@@ -155,8 +159,7 @@ impl Splitter<'_> {
         let by_groups = Writing { rekey: json!({ "groups": fields }), plugins: at, place };
         let writing = match (by, groups) {
             (_, Groups::Tables { everywhere }) => {
-                let rekey = json!({ "by": [OWN_KEY], "everywhere": everywhere.as_slice(), "source_header": SOURCE_HEADER });
-                Writing { rekey, plugins: at, place }
+                Writing { rekey: self.rekey_of_tables(stage, everywhere.as_slice()), plugins: at, place }
             }
             _ if stage.reading.is_regrouped => by_groups,
             (Some((by, place)), Groups::Equal(compared)) => {
@@ -203,6 +206,16 @@ impl Splitter<'_> {
             problems.error(place, message, Some(remedy.to_owned()));
         }
         Some(writing)
+    }
+
+    fn rekey_of_tables(&self, stage: &StageDefinition, everywhere: &[String]) -> Json {
+        let mut rekey = json!({ "by": [OWN_KEY], "everywhere": everywhere, "source_header": SOURCE_HEADER });
+        if let Planning::Planned(plan) = self.planning
+            && let Some(key) = plan.join_key(&stage.name)
+        {
+            rekey["columns"] = json!(key);
+        }
+        rekey
     }
 
     fn label(&self, used: &PluginUse) -> String {
@@ -273,6 +286,16 @@ impl Splitter<'_> {
     }
 }
 
+/// True for a join like `by: {payments: currency, rates: $key}`, in which the field `EUR` must find the key `"EUR"`.
+fn compares_keys_with_fields(stage: &StageDefinition, by: &Json) -> bool {
+    let keys = || by.as_object().into_iter().flat_map(|topics| topics.values());
+    let is_own = |key: &Json| *key == json!([OWN_KEY]);
+    !stage.reading.rules.is_legacy()
+        && stage.descriptions().any(|plugin| plugin.joins)
+        && keys().any(is_own)
+        && !keys().all(is_own)
+}
+
 fn report_by_of_gate(stage: &StageDefinition, plugin: &str, place: Place, problems: &mut Problems) {
     let message = format!("\"by\" of stage {:?} does not group the records of {plugin}", stage.name);
     problems.error(place, message, Some("move it into the plugin's \"config\"".to_owned()));
@@ -309,6 +332,13 @@ fn key(node: &Node, what: &str, problems: &mut Problems) -> Json {
     let is_own = |field: &str| [OWN_KEY, "${key}", ".key"].iter().any(|own| own.eq_ignore_ascii_case(field));
     let fields = fields(node, what, problems).into_iter();
     fields.map(|field| if is_own(&field) { OWN_KEY.to_owned() } else { field }).collect()
+}
+
+/// Returns the paths of a `by` that is one field or a list of them, and nothing for any other.
+pub(in crate::pipeline) fn fields_in(by: &Json) -> Vec<String> {
+    let all = by.as_array().map_or(std::slice::from_ref(by), Vec::as_slice);
+    let path = |field: &Json| field.as_str().filter(|path| *path != OWN_KEY).map(str::to_owned);
+    all.iter().map(path).collect::<Option<_>>().unwrap_or_default()
 }
 
 /// True for `{key: true}`.

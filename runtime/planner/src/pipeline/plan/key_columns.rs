@@ -1,0 +1,230 @@
+//! Follows the columns of a table's key to a join, so that its shuffle can give the keys of both tables one form.
+//!
+//! Totals by `[day, shop]` have the key `[2,1]`, and a query writes `{"shop":1,"day":2}`. Beside totals by `[shop, day]`,
+//! both become `[1,2]`. `builtin:rekey` does that with each row; this module chooses the form.
+
+use std::collections::BTreeMap;
+
+use millstream_description::{Description, GroupField, Groups, Keys};
+use serde::{Deserialize, Serialize};
+
+use super::super::problem::Problems;
+use super::super::spec::{BUILTIN, PipelineSpec, StageDefinition, builtin_of, fields_in};
+use super::Facts;
+use super::edge::maps_rows;
+use super::planner::writes;
+use crate::own_plugins::REKEY;
+
+/// A longer way is a circle, which another check reports.
+const STEPS_MAX: usize = 64;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::pipeline) struct KeyColumns {
+    names: Vec<String>,
+    form: Form,
+}
+
+/// If two tables differ, the results have the form that comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Form {
+    /// The values in their order, or the only one by itself.
+    Array,
+    Object,
+    /// An array that may have further values, like the rank in a top list.
+    Beginning,
+}
+
+/// The setting `columns` of a join's shuffle.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::pipeline) struct JoinKey {
+    /// The key that the rows of both tables get.
+    common: KeyColumns,
+    /// The known keys of the inputs, by topic.
+    topics: BTreeMap<String, KeyColumns>,
+}
+
+/// Returns the key of each join of tables in which the columns of an input's key are known, and the current rules apply.
+/// `others` may include the applied version of the pipeline.
+pub(super) fn join_keys(
+    spec: &PipelineSpec,
+    facts: &Facts,
+    others: &[PipelineSpec],
+    problems: &mut Problems,
+) -> BTreeMap<String, JoinKey> {
+    let applied = others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
+    let foreign: Vec<_> = others.iter().filter(|other| other.name != spec.name).collect();
+    let mut keys = BTreeMap::new();
+    for part in spec.stages.iter().filter(|part| joins_by_key(facts, part)) {
+        let pipelines = Pipelines { own: (spec, facts), foreign: &foreign };
+        // A topic keeps its rows when its writer is deleted.
+        let before = applied.and_then(|plan| plan.facts.join_keys.get(&part.name));
+        let of_topic = |topic: &String| match pipelines.writers(topic).is_empty() {
+            true => before?.topics.get(topic).cloned(),
+            false => pipelines.key_of(topic, 0),
+        };
+        let Some(key) = JoinKey::of(part, of_topic) else { continue };
+        for (topic, place) in &part.from {
+            if let Some(own) = key.topics.get(topic).filter(|own| !own.can_match(&key.common)) {
+                let message = format!(
+                    "stage {:?} joins rows by their keys, but the key ({}) of {topic} does not match the key ({})",
+                    part.name,
+                    own.names.join(", "),
+                    key.common.names.join(", ")
+                );
+                let remedy = "give both keys the same columns, or name a foreign key in the join's \"by\"";
+                problems.error(*place, message, Some(remedy.to_owned()));
+            }
+        }
+        keys.insert(part.name.clone(), key);
+    }
+    keys
+}
+
+fn joins_by_key(facts: &Facts, part: &StageDefinition) -> bool {
+    let plugins = facts.descriptions.get(&part.name).map_or(&[][..], Vec::as_slice);
+    let mut from_join = plugins.iter().skip_while(|plugin| keeps_keys(plugin));
+    !facts.rules_of(&part.name).is_legacy()
+        && from_join.next().is_some_and(|join| join.groups == Some(Groups::Tables { everywhere: None }))
+}
+
+fn keeps_keys(plugin: &Description) -> bool {
+    plugin.keys == Keys::Kept
+        && (maps_rows(plugin) || matches!(plugin.groups, Some(Groups::Key | Groups::Equal(_))))
+}
+
+impl JoinKey {
+    fn of(join: &StageDefinition, of_topic: impl Fn(&String) -> Option<KeyColumns>) -> Option<Self> {
+        let known = join.from.iter().filter_map(|(topic, _)| Some((topic.clone(), of_topic(topic)?)));
+        let known = Vec::from_iter(known);
+        let common = known.iter().map(|(_, key)| key).min_by_key(|key| key.form)?.clone();
+        Some(Self { common, topics: known.into_iter().collect() })
+    }
+
+    /// True if a shuffle that was planned with another key, or with none, could pair the wrong rows.
+    pub(super) fn is_missed_by(&self, planned: Option<&Self>) -> bool {
+        self.topics.iter().any(|(topic, own)| {
+            let expected = planned.map_or(&self.common, |key| key.topics.get(topic).unwrap_or(&key.common));
+            // With any key, the shuffle reads the names of an object itself.
+            let is_arranged = planned.is_some() && own.form == Form::Object;
+            !own.can_match(expected) || !(is_arranged || own.has_bytes_of(expected))
+        })
+    }
+}
+
+impl KeyColumns {
+    fn new(names: Vec<String>, form: Form) -> Option<Self> {
+        (!names.is_empty()).then_some(Self { names, form })
+    }
+
+    /// Columns with equal names are paired. The others are paired by their order, if that is beyond doubt.
+    fn can_match(&self, other: &Self) -> bool {
+        if self.form == Form::Beginning || other.form == Form::Beginning {
+            return true;
+        }
+        let is_named = |name: &&String| other.names.iter().any(|other| is_same_column(name, other));
+        let unnamed = self.names.len() - self.names.iter().filter(is_named).count();
+        self.names.len() == other.names.len()
+            && match (self.form, other.form) {
+                (Form::Array, Form::Array) => unnamed == 0 || !self.has_moved_names(other),
+                _ => unnamed <= 1,
+            }
+    }
+
+    /// True if equal values give equal plain keys in both, so that no shuffle needs to arrange them.
+    fn has_bytes_of(&self, other: &Self) -> bool {
+        match (self.form, other.form) {
+            _ if self.names.len() == 1 && other.names.len() == 1 => true,
+            (Form::Object, Form::Object) => self.names.iter().all(|name| other.names.contains(name)),
+            (Form::Object, _) | (_, Form::Object) => false,
+            _ => !self.has_moved_names(other),
+        }
+    }
+
+    /// True if a column has a namesake in the other key, but not in the same place.
+    fn has_moved_names(&self, other: &Self) -> bool {
+        self.names.iter().enumerate().any(|(at, name)| {
+            let exact = other.names.iter().position(|other| other == name);
+            let is_namesake = |other: &String| is_same_column(name, other);
+            match exact {
+                Some(place) => place != at,
+                None => other.names.iter().any(is_namesake) && !other.names.get(at).is_some_and(is_namesake),
+            }
+        })
+    }
+}
+
+/// `after.shop` and `Shop` name the same column. `builtin:rekey` compares names in the same way.
+fn is_same_column(one: &str, other: &str) -> bool {
+    let [one, other] = [one, other].map(|path| path.rsplit(['.', '/']).next().unwrap_or(path));
+    one.eq_ignore_ascii_case(other)
+}
+
+struct Pipelines<'a> {
+    own: (&'a PipelineSpec, &'a Facts),
+    foreign: &'a [&'a PipelineSpec],
+}
+
+/// A part as its file has it.
+struct Writer<'a> {
+    part: StageDefinition,
+    spec: &'a PipelineSpec,
+    facts: &'a Facts,
+}
+
+impl<'a> Pipelines<'a> {
+    fn writers(&self, topic: &str) -> Vec<Writer<'a>> {
+        let of = |parts: &[StageDefinition], spec: &'a PipelineSpec, facts: &'a Facts| {
+            let parts = parts.iter().filter(|part| writes(part, topic));
+            Vec::from_iter(parts.map(|part| Writer { part: part.clone(), spec, facts }))
+        };
+        let (spec, facts) = self.own;
+        let mut writers = of(&spec.stages, spec, facts);
+        for other in self.foreign.iter().filter(|other| other.stages.iter().any(|part| writes(part, topic))) {
+            if let Some(plan) = &other.plan {
+                writers.extend(of(&other.unsplit().stages, other, &plan.facts));
+            }
+        }
+        writers
+    }
+
+    fn key_of(&self, topic: &str, steps: usize) -> Option<KeyColumns> {
+        let [Writer { part, spec, facts }] = &self.writers(topic)[..] else { return None };
+        if steps == STEPS_MAX {
+            return None;
+        }
+        if let Some(planned) = facts.queries.get(&part.name) {
+            return KeyColumns::new(planned.query.columns.key.clone(), Form::Object);
+        }
+        let of_input = |input: &String| self.key_of(input, steps + 1);
+        let mut plugins = part.plugins.iter().zip(facts.descriptions.get(&part.name)?).rev();
+        let Some((used, plugin)) = plugins.find(|(_, plugin)| !keeps_keys(plugin)) else {
+            return match &part.from[..] {
+                _ if part.reading.changes_keys => KeyColumns::new(part.by.clone(), Form::Array),
+                [(input, _)] => of_input(input),
+                _ => None,
+            };
+        };
+        let (name, config) = builtin_of(used, &spec.plugins);
+        if REKEY.strip_prefix(BUILTIN) == Some(name) {
+            return KeyColumns::new(fields_in(&config["by"]), Form::Array);
+        }
+        match plugin.groups.as_ref().filter(|_| plugin.keys == Keys::Kept)? {
+            Groups::Fields(fields) => {
+                let path = |field: &GroupField| match field {
+                    GroupField::Whole(path) | GroupField::Start { of: path, .. } => path.clone(),
+                };
+                // A plugin that needs only some fields sums its rows up. Another may keep several of them in a group.
+                let form = if plugin.fields.is_some() { Form::Array } else { Form::Beginning };
+                KeyColumns::new(fields.iter().map(path).collect(), form)
+            }
+            Groups::Tables { everywhere: None } => Some(JoinKey::of(part, of_input)?.common),
+            Groups::Tables { everywhere: Some(referenced) } => {
+                of_input(&part.from.iter().find(|(input, _)| input != referenced)?.0)
+            }
+            Groups::Key | Groups::Equal(_) => None,
+        }
+    }
+}
