@@ -21,6 +21,7 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
     // Records that got their own keys back must not stay in the partitions of their groups.
     let mut keys = KeyUse { is_always_hashed: stage.reading.is_regrouped, is_compacted, ..KeyUse::default() };
     keys.broadcasts = stage.reading.is_regrouped && stage.repartition == Some(Repartition::Writer);
+    keys.edition = (spec.edition > 1).then_some(spec.edition);
     keys.only_inserts = stage.reading.only_inserts;
     keys.checked_upstream = stage.reading.checked_upstream;
     keys.guards_old_totals = stage.checks_inserts() && feeds_old_totals(spec, stage, &mut BTreeSet::new());

@@ -18,6 +18,8 @@ use crate::grants::Grants;
 #[derive(Clone)]
 pub struct Capabilities {
     pub(crate) grants: Grants,
+    /// The `edition` of the pipeline's file, unless that is the first.
+    pub(crate) edition: Option<u8>,
     pub(crate) environment: Environment,
     pub(crate) metrics: Arc<PluginMetrics>,
     pub(crate) expected: Arc<Expected>,
@@ -36,6 +38,7 @@ impl Capabilities {
         let (expected, prefixes) = Default::default();
         Self {
             grants,
+            edition: None,
             environment,
             metrics,
             expected,

@@ -66,6 +66,9 @@ impl HostState {
         if let Some(replay) = &capabilities.environment.replay {
             replay.seed(&mut wasi);
         }
+        if let Some(edition) = capabilities.edition {
+            wasi.env("MILLSTREAM_EDITION", edition.to_string());
+        }
         let wasi = wasi.build();
         let mut table = ResourceTable::new();
         table.set_max_capacity(RESOURCES_MAX);

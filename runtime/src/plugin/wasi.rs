@@ -1,5 +1,6 @@
 //! The part of WASI 0.2 that plugins can use: streams, polling, clocks, random bytes and the three standard streams.
-//! Files are only the plugin's own data files. There are no sockets, no environment variables and no arguments.
+//! Files are only the plugin's own data files. There are no sockets and no arguments. The only environment variable is
+//! the edition of the pipeline's file.
 
 mod denied;
 mod files;

@@ -96,7 +96,7 @@ impl StagePlugin {
             log: Arc::new(log),
             clock: Arc::clone(clock),
             names: StageNames { plugin: self.name.clone(), from: stage.from.clone(), to: stage.to.clone() },
-            capabilities,
+            capabilities: Capabilities { edition: stage.keys.edition, ..capabilities },
         }
     }
 
@@ -127,6 +127,8 @@ pub struct KeyUse {
     pub is_always_hashed: bool,
     /// True if a plugin is known to keep state by the keys of its records. Other plugins show it by what they store.
     pub has_state_by_key: bool,
+    /// The `edition` of its pipeline's file, unless that is the first.
+    pub edition: Option<u8>,
     /// Places the outputs. The writer of a repartition topic has that of the producers if its reader had state before.
     pub partitioner: Partitioner,
     /// The most records of a call, if a plugin needs so long for each that a large batch would exceed its time limit.

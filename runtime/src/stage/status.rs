@@ -395,6 +395,7 @@ impl StageShared {
     pub(crate) fn instance_config(&self, index: usize, plugin: &StagePlugin) -> InstanceConfig {
         let capabilities = Capabilities {
             grants: plugin.grants.clone(),
+            edition: self.spec.keys.edition,
             environment: self.environment.clone(),
             metrics: Arc::clone(&self.plugin_metrics[index]),
             expected: self.warnings.expected_by(index, plugin),

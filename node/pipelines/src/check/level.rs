@@ -18,6 +18,7 @@ use crate::stored::document::PipelineDocument;
 
 /// Brokers below this level lack `millstream:queue`.
 pub(super) const QUEUE_LEVEL: i32 = 5;
+const EDITION_LEVEL: i32 = 5;
 const NEEDS_LEVEL_2: &str = "needs cluster level 2, and the cluster has level 1";
 
 /// Returns an error for each built-in plugin that older brokers can't run.
@@ -67,6 +68,17 @@ pub(super) fn check_queues(peers: &dyn Peers, spec: &PipelineSpec) -> Result<(),
         "\"queue\" and \"start\" need cluster level {QUEUE_LEVEL}, and the cluster has level {current}"
     );
     Err(vec![error_at(&spec.file, sink.place, message, Some(remedy))])
+}
+
+/// Returns an error if the file has an edition that older brokers lack.
+pub(super) fn check_edition(peers: &dyn Peers, spec: &PipelineSpec) -> Result<(), Vec<Problem>> {
+    let ClusterLevel { current, remedy } = peers.cluster_level();
+    if spec.edition == 1 || current >= EDITION_LEVEL {
+        return Ok(());
+    }
+    let message =
+        format!("\"edition\" needs cluster level {EDITION_LEVEL}, and the cluster has level {current}");
+    Err(vec![error_at(&spec.file, Place::default(), message, Some(format!("{remedy}; or delete that line")))])
 }
 
 /// Replaces the built-in plugins in `plugins` that are too new by those that the pipeline has had `before`. Returns a

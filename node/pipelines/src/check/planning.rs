@@ -48,6 +48,7 @@ impl Checker {
     fn check_keys(&self, spec: &PipelineSpec) -> Result<(), Vec<Problem>> {
         super::level::check_sql(&*self.node.peers, spec)?;
         super::level::check_queues(&*self.node.peers, spec)?;
+        super::level::check_edition(&*self.node.peers, spec)?;
         if spec.checkpoints.is_stated {
             let refused = |error: TransferError| vec![error_of(&spec.name, error.to_string(), None)];
             require_level(&self.node).map_err(refused)?;

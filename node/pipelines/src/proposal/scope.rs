@@ -132,13 +132,13 @@ impl Change {
         self.old_part(part).is_some_and(|old| columns(&self.old, old) != columns(&self.new, part))
     }
 
-    /// Returns the parts whose state was made for other groups, or of rows where they now read events, or the reverse.
+    /// Returns the parts whose state was made for other groups or in another edition, or of rows where they now read events, or the reverse.
     pub(crate) fn unfit_states(&self) -> BTreeSet<String> {
         let form = |of: &Version, part: &Part| {
             let stage = of.spec.stages.iter().find(|stage| stage.name == part.name)?;
             let by =
                 key_fields(&of.spec, stage).filter(|_| part.query.is_none() && has_state(&of.spec, part))?;
-            Some((by.clone(), stage.reading.is_regrouped))
+            Some((by.clone(), stage.reading.is_regrouped, of.spec.edition))
         };
         let found = self.continued().filter(|part| {
             let old = self.old_part(part).and_then(|old| form(&self.old, old));

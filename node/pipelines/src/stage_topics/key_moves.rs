@@ -129,6 +129,7 @@ async fn partitioner_for(
     };
     // State by key belongs to the same partition with any `by`. Other groups don't use the old state.
     let stays = old.repartition.is_some()
+        && applied.edition == spec.edition
         && (groups.is_none() || key_fields(applied, old) == key_fields(spec, reader));
     if stays || groups != groups_of(old) || old.descriptions().any(|plugin| plugin.looks_up.is_some()) {
         return Ok(Some(unchanged));

@@ -36,6 +36,10 @@ pub(crate) fn work_of(document: &PipelineDocument, spec: &PipelineSpec, part: &P
     let mut work = vec![json!([part.from, part.to, part.tables])];
     for stage in stages_of(spec, &part.name) {
         work.push(json!(format!("{:?} {:?}", stage.time.field, stage.reading.stated)));
+        // An edition decides which keys are equal.
+        if spec.edition > 1 && stage.repartition.is_some() && stage.sql.is_none() {
+            work.push(json!(spec.edition));
+        }
         for used in &stage.plugins {
             let file = spec.plugins.iter().find(|plugin| plugin.name == used.name).map(|plugin| &plugin.file);
             let Some((file, versions)) = file.zip(document.versions.get(&used.name)) else { continue };

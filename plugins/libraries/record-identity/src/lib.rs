@@ -2,12 +2,14 @@
 //! `builtin:sample` compare records so, and `builtin:rekey` brings the equal ones into one partition.
 
 mod canonical;
+mod key_part;
 
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
 pub use canonical::canonical;
+pub use key_part::{ignores_quotes, key_part};
 use millstream_sdk::ConfigSchema;
 use millstream_sdk::state::Upcoming;
 use millstream_sdk::{Error, Expected, JsonFields, Record, Result, check_json_nesting};
@@ -159,8 +161,8 @@ impl Identity {
                     note(expected, found[*number].is_some());
                     let json = found[*number].filter(|json| *json != "null").map(canonical).transpose()?;
                     json.map(|json| match json {
-                        Cow::Borrowed(json) => json.as_bytes().into(),
-                        Cow::Owned(json) => json.into_bytes().into(),
+                        Cow::Borrowed(json) => key_part(json).as_bytes().into(),
+                        Cow::Owned(json) => key_part(&json).as_bytes().to_vec().into(),
                     })
                 }
             };

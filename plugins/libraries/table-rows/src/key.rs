@@ -1,8 +1,10 @@
 //! One form for the keys that mean the same row.
 
 use millstream_sdk::{Result, check_json_nesting, json_members, json_text};
-use record_identity::{canonical, hex, sha256};
+use record_identity::{canonical, hex, ignores_quotes, key_part, sha256};
 use serde::de::IgnoredAny;
+use serde_json::Value;
+use serde_json::value::RawValue;
 
 /// Returns `7` for `"7"` and `{"id":7}`, and `["a",7]` for `{"shop":"a","id":7}`. Other keys stay as they are.
 /// With `keeps_names`, an object with several fields stays one, in which their order does not matter.
@@ -15,9 +17,26 @@ pub fn plain_key(key: &[u8], keeps_names: bool) -> Result<Vec<u8>> {
         if json.starts_with('{') { json_members(json)?.unzip() } else { (Vec::new(), vec![json.trim_end()]) };
     match values[..] {
         [_, payload] if names == ["schema", "payload"] => plain_key(payload.as_bytes(), keeps_names),
-        [_, _, ..] if keeps_names => Ok(canonical(json)?.as_bytes().to_vec()),
-        _ => key_of_values(&values).map(String::into_bytes),
+        [_, _, ..] if keeps_names => with_key_parts(&canonical(json)?).map(String::into_bytes),
+        [text] if text.starts_with('"') => key_of_values(&values).map(String::into_bytes),
+        _ => with_key_parts(&key_of_values(&values)?).map(String::into_bytes),
     }
+}
+
+/// Replaces each value of a canonical array or object by its [`key_part`].
+pub fn with_key_parts(json: &str) -> Result<String> {
+    Ok(match json.as_bytes().first().filter(|_| ignores_quotes()) {
+        Some(b'[') => {
+            let values: Vec<&RawValue> = serde_json::from_str(json)?;
+            format!("[{}]", Vec::from_iter(values.iter().map(|value| key_part(value.get()))).join(","))
+        }
+        Some(b'{') => {
+            let fields =
+                json_members(json)?.map(|(name, value)| format!("{}:{}", Value::from(name), key_part(value)));
+            format!("{{{}}}", Vec::from_iter(fields).join(","))
+        }
+        _ => json.to_owned(),
+    })
 }
 
 /// Returns the plain key that has these JSON values.

@@ -11,7 +11,7 @@ mod truncates;
 use millstream_sdk::description::{Origin, ROW_HEADER, UNCHANGED};
 use millstream_sdk::prelude::*;
 
-pub use key::{key_of_values, plain_key, prefix_of};
+pub use key::{key_of_values, plain_key, prefix_of, with_key_parts};
 pub use made_with::{MadeWith, changed};
 pub use truncates::Truncates;
 

@@ -2,7 +2,7 @@
 
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Format;
-use record_identity::{hex, sha256};
+use record_identity::{hex, ignores_quotes, sha256};
 use serde::Serialize;
 
 /// The name of a store, and its only key.
@@ -16,7 +16,8 @@ pub struct MadeWith {
 
 impl MadeWith {
     pub fn open(settings: &impl Serialize) -> Result<Self> {
-        let hash = hex(&sha256([&serde_json::to_vec(settings)?[..]])[..8]);
+        let edition: &[u8] = if ignores_quotes() { b"edition 2" } else { b"" };
+        let hash = hex(&sha256([&serde_json::to_vec(settings)?[..], edition])[..8]);
         // A release without tables refuses this format, and so does not take the rows as events.
         Ok(Self { hash, store: State::open_format(TABLE, Format::new(1))? })
     }
@@ -28,7 +29,7 @@ impl MadeWith {
     /// Stops the stage if the settings have changed. `others` names them.
     pub fn check(&self, others: &str) -> Result<()> {
         if self.store.get(TABLE)?.is_some_and(|(hash, _)| hash != self.hash) {
-            Err(changed(others))
+            Err(changed(&format!("{others}, or in another `edition`")))
         } else {
             Ok(())
         }

@@ -11,6 +11,7 @@ use record_identity::canonical;
 use serde_json::value::RawValue;
 
 use crate::config::GroupBy;
+use crate::types::Types;
 
 /// The value by which records are grouped.
 #[derive(Debug)]
@@ -72,6 +73,7 @@ impl Groups {
         &self,
         record: &Record<'r>,
         found: &[Option<&str>],
+        mut types: Option<&mut Types>,
         key: &'r mut String,
     ) -> Result<&'r [u8]> {
         let fields = match self {
@@ -82,13 +84,17 @@ impl Groups {
             Self::Fields(fields) => fields,
         };
         key.clear();
-        for GroupField { path, field, first, start } in fields {
+        for (at, GroupField { path, field, first, start }) in fields.iter().enumerate() {
             key.push_str(start);
+            let value_start = key.len();
             match (first, found[*field]) {
                 (Some(first), Some(json)) if json.starts_with('"') => {
                     put_first(key, json, first.get(), path)?;
                 }
                 (_, json) => put_canonical(key, json, path)?,
+            }
+            if let Some(types) = &mut types {
+                types.convert(at, key, value_start)?;
             }
         }
         if fields.is_empty() {

@@ -33,6 +33,7 @@ mod number;
 mod summary;
 mod table;
 mod totals;
+mod types;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -53,6 +54,7 @@ use summary::Summary;
 use table::{Outcome, Table};
 use table_rows::{WORK, changed};
 use totals::Totals;
+use types::Types;
 
 /// Most bytes of a value in a store.
 const STORED_BYTES_MAX: usize = 1_000_000;
@@ -74,6 +76,8 @@ struct Aggregate {
     /// All fields, by their numbers.
     expected: Vec<Expected>,
     groups: Groups,
+    /// `None` in the first edition of the pipeline file, where `7` and `"7"` are two groups.
+    types: Option<Types>,
     /// The value of [`KEY_FIELDS_HEADER`].
     key_names: Option<String>,
     summary: Rc<Summary>,
@@ -164,6 +168,7 @@ impl Transform for Aggregate {
             expected: expected.into_values().collect(),
             key_names: groups.names().filter(|_| matches!(memory, Memory::Always(_))),
             groups,
+            types: record_identity::ignores_quotes().then(Types::open).transpose()?,
             summary,
             memory,
             sets,
@@ -253,7 +258,7 @@ impl Aggregate {
         });
         self.find(record, found)?;
         let mut buffer = std::mem::take(&mut self.key);
-        let key = self.groups.key_of(record, found, &mut buffer)?;
+        let key = self.groups.key_of(record, found, self.types.as_mut(), &mut buffer)?;
         let reading = self.summary.read(at, found)?;
         let header =
             record.header(PARTIAL_HEADER).filter(|_| self.takes_partials).and_then(|header| header.value);
@@ -350,8 +355,10 @@ impl Aggregate {
         }
         let mut found = record.value().map(|_| vec![None; self.expected.len()]);
         found.iter_mut().try_for_each(|found| self.find(record, found))?;
-        let group =
-            found.as_ref().map(|found| self.groups.key_of(record, found, &mut self.key)).transpose()?;
+        let group = found
+            .as_ref()
+            .map(|found| self.groups.key_of(record, found, self.types.as_mut(), &mut self.key))
+            .transpose()?;
         let outcomes = self.table.replace(record, group, &found.unwrap_or_default(), &self.summary)?;
         self.put_groups(record, record.timestamp(), &outcomes, out)
     }
@@ -372,7 +379,11 @@ impl Aggregate {
                 self.put_row((record, at), group, None, totals.clone(), out)?;
             }
         }
-        Ok(())
+        let has_emptied = outcomes.iter().any(|(_, totals)| totals.is_none());
+        match &mut self.types {
+            Some(types) if has_emptied && !self.table.is_used()? => types.forget(),
+            _ => Ok(()),
+        }
     }
 
     /// Writes the results of a group and of its twin. While both exist, the text has a key of its own.

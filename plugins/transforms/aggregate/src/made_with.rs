@@ -35,6 +35,9 @@ struct Settings {
     /// Whether there are groups that are no texts, and groups that are texts. It is set for the first [`Ambiguous`] one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     forms: Option<[bool; 2]>,
+    /// True if `7` and `"7"` are one group.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    ignores_quotes: bool,
 }
 
 impl MadeWith {
@@ -44,7 +47,9 @@ impl MadeWith {
         emit: Emit,
         unused: State<Bytes>,
     ) -> Result<Self> {
-        let present = Settings { by, has_window, has_held_back: emit == Emit::Close, forms: None };
+        let ignores_quotes = by.is_some() && record_identity::ignores_quotes();
+        let present =
+            Settings { by, has_window, has_held_back: emit == Emit::Close, forms: None, ignores_quotes };
         Ok(Self { present, store: State::open_format(SETTINGS, Format::new(FORMAT))?, unused, checked: None })
     }
 
@@ -94,6 +99,9 @@ impl MadeWith {
         let other_window = || changed(if present.has_window { "no `window`" } else { "a `window`" });
         match self.store.get(SETTINGS)? {
             Some(stored) if stored.by != present.by => return Err(changed("another `by`")),
+            Some(stored) if stored.ignores_quotes != present.ignores_quotes => {
+                return Err(changed("another `edition`"));
+            }
             Some(stored) if stored.has_window != present.has_window => return Err(other_window()),
             Some(stored) if stored.has_held_back || !present.has_held_back => {
                 self.checked = Some((self.store.call_number(), Rc::clone(&stored)));

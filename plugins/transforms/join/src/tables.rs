@@ -9,7 +9,7 @@ use millstream_sdk::{Decimal, Expected, JsonFields};
 use serde::{Deserialize, Serialize};
 use table_rows::{
     MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, check_same_partition, check_same_table,
-    check_whole, continue_at_once, key_of_values, origin_of, plain_key, prefix_of,
+    check_whole, continue_at_once, key_of_values, origin_of, plain_key, prefix_of, with_key_parts,
 };
 
 use crate::config::Plan;
@@ -137,7 +137,8 @@ impl Tables {
             [object] if object.starts_with('{') => {
                 Ok(String::from_utf8(plain_key(object.as_bytes(), false)?)?)
             }
-            _ => key_of_values(&values),
+            [_] => key_of_values(&values),
+            _ => with_key_parts(&key_of_values(&values)?),
         };
         let is_number = matches!(values.as_deref(), Some([only]) if Decimal::parse(only).is_some());
         Ok((values.map(key).transpose()?, is_number))

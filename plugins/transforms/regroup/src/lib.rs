@@ -8,7 +8,7 @@ use millstream_sdk::description::{Description, GroupField, Groups, Keys, Kind};
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 use millstream_sdk::{JsonFields, describe, json_text};
-use record_identity::{canonical, hex, sha256};
+use record_identity::{canonical, hex, key_part, sha256};
 use serde::Deserialize;
 use table_rows::shuffle::{self, Change};
 
@@ -136,6 +136,7 @@ impl Regroup {
         };
         // 404 and "404" must meet, because the key of one's result depends on the other.
         let values = parts.iter().map(value).collect::<Result<Vec<_>>>()?;
+        let values = Vec::from_iter(values.iter().map(|json| key_part(json)));
         Ok(format!("[{}]", values.join(",").trim_matches('"')).into_bytes())
     }
 }

@@ -26,7 +26,7 @@ use columns::Columns;
 use millstream_sdk::description::{CHANGE_HEADER, Description, Keys, ROW_HEADER, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{FieldPath, JsonFields};
-use record_identity::{By as Paths, Identity, Missing};
+use record_identity::{By as Paths, Identity, Missing, key_part};
 use serde::Deserialize;
 use table_rows::plain_key;
 use table_rows::shuffle::{self, Change, Envelopes, KEY_HEADER};
@@ -279,7 +279,7 @@ impl Key {
                 Cow::Owned(json) => text_of(&json)?.into_owned().into(),
             },
             parts => {
-                let value = |part| Ok(canonical(&self.json_of(part, record, found)?)?.into_owned());
+                let value = |part| Ok(key_part(&canonical(&self.json_of(part, record, found)?)?).to_owned());
                 format!("[{}]", parts.iter().map(value).collect::<Result<Vec<_>>>()?.join(",")).into()
             }
         }))

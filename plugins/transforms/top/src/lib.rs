@@ -17,7 +17,7 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::state::{Bytes, Value as _};
 use millstream_sdk::{Expected, JsonFields, JsonObject};
 use order::Criterion;
-use record_identity::{By, canonical, first_bits, sha256};
+use record_identity::{By, canonical, first_bits, key_part, sha256};
 use serde::{Deserialize, Serialize};
 use table_rows::shuffle::{Change, Envelopes};
 use table_rows::{
@@ -185,7 +185,7 @@ impl Top {
             false => Ok(canonical(json)?.into_owned()),
         });
         let values = values.collect::<Result<Vec<_>>>()?;
-        let name = format!("[{}]", values.join(","));
+        let name = format!("[{}]", Vec::from_iter(values.iter().map(|json| key_part(json))).join(","));
         let places = self.order.iter().zip(fields).map(|(criterion, json)| criterion.place(json));
         let mut place = places.collect::<Result<Vec<_>>>()?.concat();
         place.extend(key.unwrap_or([origin.at, origin.offset].map(i64::to_be_bytes).as_flattened()));

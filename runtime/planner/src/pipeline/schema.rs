@@ -28,6 +28,7 @@ pub fn json_schema() -> Value {
         "additionalProperties": false,
         "properties": {
             "pipeline": { "$ref": "#/$defs/name", "description": "The pipeline's name" },
+            "edition": { "enum": [1, 2], "description": "The rules by which keys are compared. Write 2 in a new file" },
             "variables": {
                 "description": "Variables for ${NAME}, each with its default",
                 "type": ["object", "null"],

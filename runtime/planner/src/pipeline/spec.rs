@@ -83,6 +83,8 @@ pub struct PipelineSpec {
     /// The cluster level whose meaning the file has. At level 1, only a stage's own `by` repartitions its records, and
     /// `builtin:rekey` leaves a record with an unchanged key in its partition.
     pub level: u8,
+    /// The file's `edition`. From 2 on, `7` and `"7"` are one key everywhere.
+    pub edition: u8,
     /// `None` if its stages are split as release 0.3 does it.
     pub plan: Option<Arc<Plan>>,
     pub optimize: Optimize,
@@ -120,6 +122,7 @@ impl PipelineSpec {
             text: String::new(),
             name: name.to_owned(),
             level: 2,
+            edition: 1,
             plan: None,
             optimize,
             checkpoints: Checkpoints::default(),
@@ -310,6 +313,7 @@ fn pipeline(
     let pipeline = name.unwrap_or_default();
     let mut spec = PipelineSpec::empty(file, &pipeline, Optimize::read(None, problems));
     text.clone_into(&mut spec.text);
+    spec.edition = planning::edition(&mut fields, problems);
     spec.topics = entries(fields.take("topics"), "topics", problems, |name, place, node, problems| {
         topics::topic(name, place, node, &mut spec, problems)
     });
@@ -320,8 +324,15 @@ fn pipeline(
         });
     let parts =
         ["sources", "stages", "sinks", "ingests", "views"].map(|section| (section, fields.take(section)));
-    let splitter =
-        Splitter { pipeline: &pipeline, text, plugins: &plugins, functions: &functions, level, planning };
+    let splitter = Splitter {
+        pipeline: &pipeline,
+        text,
+        plugins: &plugins,
+        functions: &functions,
+        level,
+        edition: spec.edition,
+        planning,
+    };
     let mut stages = Vec::new();
     for (section, node) in parts {
         let read = entries(node, section, problems, |name, place, node, problems| {

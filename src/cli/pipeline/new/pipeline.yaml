@@ -6,6 +6,7 @@
 #
 # Without --until-end, `millstream run` keeps running, and applies this file each time that you save it.
 pipeline: PIPELINE_NAME
+edition: 2
 
 # Sources write records to topics. A topic that one part writes and another reads needs no declaration.
 sources:

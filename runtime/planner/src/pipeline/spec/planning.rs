@@ -1,4 +1,4 @@
-//! Gives the parts of a file their steps of a plan, and reads the keys with which a file states kinds.
+//! Gives the parts of a file their steps of a plan, and reads the keys with which a file states its edition and kinds.
 
 use std::sync::Arc;
 
@@ -9,6 +9,8 @@ use super::super::plan::{Plan, Step, release_0_3};
 use super::super::problem::{Place, Problem, Problems};
 use super::super::yaml::yaml_options;
 use super::{PipelineSpec, PluginSpec, PluginUse, builtin_of, parse_with};
+
+const EDITION_MAX: u8 = 2;
 
 /// The source of the plugins' descriptions.
 #[derive(Clone, Copy)]
@@ -78,4 +80,10 @@ pub(super) fn kind_named(word: &str, key: &str, place: Place, problems: &mut Pro
         problems.error(place, format!("{key:?} is {word:?}"), Some("write events or table".to_owned()));
     }
     kind.map(|(_, kind)| kind)
+}
+
+/// Reads the file's `edition`.
+pub(super) fn edition(fields: &mut Fields<'_>, problems: &mut Problems) -> u8 {
+    let stated = fields.number("edition", 1, EDITION_MAX.into(), problems);
+    stated.and_then(|edition| edition.try_into().ok()).unwrap_or(1)
 }

@@ -80,6 +80,7 @@ pub(super) struct Splitter<'a> {
     pub(super) functions: &'a [FunctionSpec],
     /// See [`PipelineSpec::level`](super::PipelineSpec::level).
     pub(super) level: u8,
+    pub(super) edition: u8,
     pub(super) planning: Planning<'a>,
 }
 
@@ -137,9 +138,10 @@ impl Splitter<'_> {
         by: Option<(Json, Place)>,
         problems: &mut Problems,
     ) -> Option<Writing> {
+        let joins_plain_keys = self.edition > 1 && stage.descriptions().any(|plugin| plugin.joins);
         let by_keys = |by: Json, plugins, place| {
             let mut rekey = json!({ "by": by });
-            if compares_keys_with_fields(stage, &by) {
+            if joins_plain_keys || compares_keys_with_fields(stage, &by) {
                 rekey["plain"] = true.into();
             }
             if stage.from.len() > 1 {
@@ -191,7 +193,7 @@ impl Splitter<'_> {
                 return None;
             }
             (_, Groups::Fields(_)) => by_groups,
-            (None, Groups::Key) if before.any(Description::changes_keys) => {
+            (None, Groups::Key) if joins_plain_keys || before.any(Description::changes_keys) => {
                 by_keys(json!([OWN_KEY]), at, place)
             }
             (None, Groups::Key) => return None,

@@ -1,0 +1,98 @@
+"""Keys that are numbers in some records and texts in others, in both editions of the pipeline file."""
+
+import json
+from collections import Counter
+
+from changing_rows import builtin
+from checks import chosen_platforms, equal, not_in_gate, run_tests, until_equal
+from key_columns import TABLE, rows, send
+from node import Node
+from platforms import Cluster, Workers
+
+# Each shop has both spellings, and each zip code is a text.
+SALES = {n: {"shop": str(n % 5) if n % 3 else n % 5, "zip": f"{n % 2}1", "n": n} for n in range(60)}
+COUNT = {"values": {"n": "count"}}
+
+
+def apply(node, name, stages, edition=2):
+    stages = {one: stage | {"from": f"{name}.in", "to": f"{name}.{one}"} for one, stage in stages.items()}
+    topics = {f"{name}.{one}": {"partitions": 3} for one in stages}
+    topics |= {f"{name}.in": {"partitions": 3, "kind": "table"}}
+    node.apply({"pipeline": name, "edition": edition, "topics": topics, "stages": stages})
+
+
+def expect_counts(node, topic, sales, *by):
+    def found():
+        return sorted(([str(row[field]) for field in by], row["n"]) for row in rows(node, topic).values())
+
+    counts = Counter(tuple(str(sale[field]) for field in by) for sale in sales.values())
+    until_equal(found, sorted((list(group), count) for group, count in counts.items()), topic)
+
+
+def test_a_number_and_its_text_are_one_key_wherever_it_is_named(node):
+    events = {"read": "events"}
+    stages = {
+        "stage": builtin("aggregate", **COUNT) | events | {"by": ["shop", "zip"]},
+        "config": builtin("aggregate", by=["shop", "zip"], **COUNT) | events,
+        "rows": builtin("aggregate", by=["shop", "zip"], **COUNT),
+        "single": builtin("aggregate", by="shop", **COUNT),
+        "top": builtin("top", by=["shop", "zip"], order=["n"], limit=1),
+        "dedupe": builtin("dedupe", by=["shop", "zip"], within="1h", grace="none", order="any") | events,
+    }
+    apply(node, "one", stages)
+    send(node, "one.in", SALES.items())
+    node.run("pipeline", "flush", "one")
+    equal([6] * 10, [row["n"] for row in rows(node, "one.stage").values()])
+    for topic in ("one.config", "one.rows"):
+        expect_counts(node, topic, SALES, "shop", "zip")
+        # A field with one type keeps it, also in the keys.
+        equal({"01", "11"}, {json.loads(key)[1] for key in rows(node, topic)})
+    equal(list(range(10)), sorted(row["n"] for row in rows(node, "one.top").values()))
+    equal(10, len(node.records("one.dedupe")))
+    left = {n: sale for n, sale in SALES.items() if n % 5 and n > 20}
+    send(node, "one.in", [(n, None) for n in SALES.keys() - left])
+    expect_counts(node, "one.rows", left, "shop", "zip")
+    expect_counts(node, "one.single", left, "shop")
+    node.run("pipeline", "delete", "one")
+
+
+@not_in_gate
+def test_another_edition_rebuilds_the_totals(node):
+    stages = {"rows": builtin("aggregate", by=["shop", "zip"], **COUNT)}
+    stages["events"] = stages["rows"] | {"read": "events"}
+    apply(node, "edit", stages, edition=1)
+    send(node, "edit.in", SALES.items())
+    for edition in (1, 2, 1):
+        apply(node, "edit", stages, edition)
+        for topic in ("edit.rows", "edit.events"):
+            counts = [2] * 10 + [4] * 10 if edition == 1 else [6] * 10
+            until_equal(lambda topic=topic: sorted(row["n"] for row in rows(node, topic).values()), counts, topic)
+
+
+@not_in_gate
+def test_joins_compare_the_values_of_keys(node):
+    inputs = {"a": "j.a", "b": "j.b"}
+    stages = {
+        "within": builtin("join", topics=inputs, within="1h") | {"read": "events"},
+        "tables": builtin("join", topics=inputs),
+    }
+    stages = {name: stage | {"from": ["j.a", "j.b"], "to": f"j.{name}"} for name, stage in stages.items()}
+    topics = dict.fromkeys(["j.a", "j.b", "j.tables"], TABLE) | {"j.within": {}}
+    node.apply({"pipeline": "j", "edition": 2, "topics": topics, "stages": stages})
+    keys = {"EUR": '"EUR"', "7": '{"id": "7"}', '[7,"a"]': '["7", "a"]', '{"a":1,"b":2}': '{"b":"2","a":1.0}'}
+    send(node, "j.a", [(plain, plain) for plain in keys])
+    send(node, "j.b", [(other, plain) for plain, other in keys.items()])
+    for name in stages:
+        until_equal(lambda name=name: rows(node, f"j.{name}"), {key: {"a": key, "b": key} for key in keys}, name)
+
+
+def main():
+    tests = [test for name, test in globals().items() if name.startswith("test_")]
+    for platform in chosen_platforms():
+        print(f"on {platform}", flush=True)
+        with {"node": Node, "cluster": Cluster, "workers": Workers}[platform]() as node:
+            run_tests(tests, node)
+
+
+if __name__ == "__main__":
+    main()
