@@ -90,6 +90,7 @@ class Case:
         stages = {f"s{number}": stage for number, stage in enumerate(draft.stages)}
         declared: Row = {}
         pipeline: Row = {"pipeline": draft.name, "topics": draft.topics, "plugins": declared, "stages": stages}
+        pipeline["edition"] = draft.edition
         for plugin in (plugin for stage in draft.stages for plugin in stage.get("plugins", [])):
             if plugin["plugin"] == "builtin:pseudonymize":
                 declared["keyed"] = {"file": plugin["plugin"], "grants": {"secrets": "pseudonyms"}}

@@ -44,6 +44,7 @@ class Draft:
         self.transforms: set[str] = set()
         # A pipeline may be refused only if it has one of these reasons. If it runs, it must be exact all the same.
         self.doubts: list[str] = []
+        self.edition = 1 + seed % 2
         self.kind = self.chance.choice(["events", "table"])
         self.has_envelopes = self.kind == "table" and self.happens(0.35)
         self.disorder_ms = self.chance.choice([0, 0, 300])
@@ -374,12 +375,42 @@ def join_tables(draft: Draft) -> None:
     draft.writes_table()
 
 
+def join_totals(draft: Draft) -> None:
+    """Joins two totals of the same rows. Their keys have `g` in another type, and the columns in any order."""
+    # Each has the filter that writes `g`, the one that reads it, its type in a query, and its value in the key.
+    spellings = [
+        (".g", ".", "bigint", "g"),
+        (r'"é \(.g)"', ".[2:] | tonumber", "text", "'é ' || g"),
+        (".g + 0.5", ". - 0.5", "numeric", "g + 0.5"),
+    ]
+    if draft.edition > 1:
+        spellings += 2 * [("if (.x // 0) % 2 == 0 then .g else .g | tostring end", "tonumber", "bigint", "g")]
+    write, read, column_type, value = draft.chance.choice(spellings)
+    draft.add(jq(f".g //= 9 | {{g: ({write}), h: (.h // 9), x}}"))
+    draft.select(g="coalesce(g, 9)", h="coalesce(h, 9)")
+    source = draft.begin_stage()["from"]
+    first, second = (draft.chance.sample(["g", "h"], 2) for _ in range(2))
+    draft.stages[-1]["plugins"].append(builtin("aggregate", by=first, values={"x": {"sum": "x"}}))
+    counts = draft.topic(f"counts{len(draft.stages)}", config=COMPACTED)
+    if draft.happens(0.5):
+        draft.topics[source]["columns"] = f"g {column_type}, h bigint, x bigint"
+        work = {"sql": f'SELECT {", ".join(second)}, count(*) AS n FROM "{source}" GROUP BY 1, 2'}
+    else:
+        work = {"from": source, "plugins": [builtin("aggregate", by=second, values={"n": "count"})]}
+    draft.stages.append(work | {"to": counts})
+    draft.add_join(counts)
+    draft.add(jq(f"{{g: (.a.g | {read}), h: .b.h, x: (.a.x + 100 * .b.n)}}"))
+    key = key_of([value if column == "g" else column for column in first])
+    draft.select("rows GROUP BY g, h", k=key, x="coalesce(sum(x), 0) + 100 * count(*)")
+    draft.writes_table()
+
+
 def join_by_time(draft: Draft, other: str, **config: Any) -> None:
     draft.add_join(other, **config)
     draft.wait_for_time()
     if draft.happens(0.85):
         draft.stages[-1]["by"] = "$key"
-    else:
+    elif draft.edition == 1:
         draft.doubts.append("a join of events without `by`")
 
 
@@ -401,7 +432,7 @@ def join_as_of(draft: Draft) -> None:
 Step = Callable[[Draft], None]
 
 FOR_BOTH: list[Step] = [filter_rows, compute, mask, pseudonymize, sample, csv_lines, parse, avro, enrich, ask]
-FOR_BOTH += [filter_rows, top, top, totals, totals, totals, sql_stage]
+FOR_BOTH += [filter_rows, top, top, totals, totals, totals, sql_stage, join_totals, join_totals]
 BY_TIME: list[Step] = [windows, windows, dedupe, throttle, join_events, join_as_of]
 RIGHT: dict[str, list[Step]] = {
     "events": [*FOR_BOTH, *BY_TIME, *BY_TIME, rekey, rekey, rekey, split, access_log],
