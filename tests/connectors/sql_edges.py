@@ -315,6 +315,17 @@ def test_a_table_can_have_the_columns_of_an_envelope(node: Node) -> None:
         list(threads.map(check, ["id int, op text, after jsonb", "op text, after jsonb"], ["UPDATE", "c"]))
 
 
+def test_a_query_over_the_fields_of_an_envelope_reads_each_change(node: Node) -> None:
+    job = Job(node, "SELECT op, after ->> 'x' AS x FROM $e")
+    job.file["topics"]["$e"] = {"columns": "op text, before jsonb, after jsonb"}
+    job.apply()
+    for op, before, after in [("c", None, {"x": "a"}), ("u", {"x": "a"}, {"x": "b"}), ("d", {"x": "b"}, None)]:
+        job.send("e", {1: {"op": op, "before": before, "after": after}})
+    job.send("e", {1: None})
+    job.expect(("c", "a"), ("u", "b"), ("d", None), is_table=False)
+    job.delete()
+
+
 def test_the_fields_of_an_envelope_do_not_mix_with_those_of_its_row(node: Node) -> None:
     job = Job(node, "SELECT id, op FROM $e", read="events")
     job.file["topics"]["$e"] = {"columns": "id int, op text, after jsonb"}

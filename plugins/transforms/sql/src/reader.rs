@@ -55,10 +55,14 @@ impl Reader {
             return emitter.emit(&mut self.row, 1, target);
         }
         let change = Change::of(record, &self.envelopes);
-        if self.read.mode == ReadMode::Events && change.replaces_rows() {
+        // A query over the envelope's own fields gets a row for each change. The tombstone behind a delete adds nothing.
+        let reads_change =
+            self.read.keeps_envelope && (change.envelope.is_some() || record.value().is_none());
+        let needs_new_row = self.read.mode == ReadMode::Events && !reads_change;
+        if needs_new_row && change.replaces_rows() {
             return Err(Error::stop(format!("the record updates or deletes a row: {AS_TABLE}")));
         }
-        if self.read.mode == ReadMode::Events && !change.exists {
+        if needs_new_row && !change.exists {
             return Err(Error::reject(format!("the record has no value: {AS_TABLE}")));
         }
         if change.exists || (self.read.keeps_envelope && change.envelope.is_some()) {
