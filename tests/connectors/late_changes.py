@@ -43,8 +43,7 @@ def test_a_filter_for_a_copy_stops_when_its_input_becomes_a_table(node: Node) ->
     node.apply(pipeline("f", "f.in", BY_GROUP))
     produce(node, "f.in", enumerate({"g": g} for g in (1, 1, 2)))
     expect_failure(node, "f.copy", "does not delete the rows")
-    applied = node.attempt("apply", node.write(copy))
-    assert "not those that it has dropped so far" in applied.stdout + applied.stderr, applied
+    node.apply(copy)
     expect(node, "f.copy", {"2": {"g": 2, "n": 1}})
     node.run("pipeline", "rebuild", "f.copy")
     expect(node, "f.copy", {"2": {"g": 2, "n": 1}})

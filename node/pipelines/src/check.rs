@@ -9,6 +9,7 @@ pub(crate) mod copies;
 pub(crate) mod diagnostics;
 mod dropped_checks;
 pub(crate) mod duplicates;
+mod earlier_drops;
 mod feeds;
 pub(crate) mod known_topics;
 mod legacy;
@@ -107,7 +108,8 @@ impl Checker {
         let (updated, file) = (self.node.topics.update_for(&request).await, request.file.clone());
         let preview = options.preview.clone();
         let mut checked = self.checked(Wanted::File(request.clone()), options.clone()).await?;
-        if let Some(proposal) = self.choose_build(&mut checked, options.building).await {
+        let building = options.building;
+        if let Some(proposal) = self.choose_build(&mut checked, building).await {
             let options = FileOptions {
                 built: proposal.parts.clone(),
                 built_from: proposal.status.checkpoint,
@@ -116,6 +118,7 @@ impl Checker {
             checked = self.checked(Wanted::File(request), options).await?;
             checked.add_build(proposal);
         }
+        self.check_earlier_drops(&mut checked, building).await;
         add_problems(&mut checked.validated, inputs.problems.clone());
         let problems = match (updated, checked.document.as_ref().map(PipelineDocument::spec)) {
             (Err(error), _) => {

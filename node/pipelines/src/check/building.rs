@@ -71,6 +71,7 @@ impl Checker {
         let is_refused = checked.validated.pipeline.is_none();
         let mut wanted = &in_place | &change.changed_tables();
         wanted.extend(change.unfit_states());
+        wanted.extend(self.with_earlier_drops(&change).await);
         if is_always {
             wanted.extend(change.changed_parts());
         } else if is_refused {

@@ -11,12 +11,11 @@ use super::super::topics::TopicCatalogue;
 use super::edge::Edge;
 use super::lost_order::check_lost_order;
 use super::optional_state::remove_impossible_state;
-use super::outdated::{missing_deletes, outdated_stages};
+use super::outdated::outdated_stages;
 use super::planner::{continued_totals, decide, foreign_origins, kinds, outputs_in, writes};
 use super::queries::{check_compacted_results, plan_queries};
 use super::shuffle::{Shuffle, hash_new_keys, keep_shuffles};
 use super::{Facts, PartPlan, Plan, VERSION};
-use crate::stage::Deletes;
 
 pub(super) const POLICY: &str = "cleanup.policy";
 
@@ -197,14 +196,15 @@ fn check_moved_inputs(spec: &PipelineSpec, plan: &Plan, cluster: &Cluster<'_>, p
     }
 }
 
-/// Says how to delete the rows that a stage has dropped before it wrote deletes.
+/// Says how to delete the rows that a stage has dropped before it wrote deletes. With the current rules, `apply`
+/// rebuilds the stage instead.
 fn check_earlier_drops(spec: &PipelineSpec, plan: &Plan, cluster: &Cluster<'_>, problems: &mut Problems) {
     let applied =
         cluster.others.iter().filter(|other| other.name == spec.name).flat_map(|other| &other.stages);
-    for part in spec.stages.iter().filter(|part| !plan.is_regrouped(&part.name)) {
+    let legacy = spec.stages.iter().filter(|part| plan.rules_of(&part.name).is_legacy());
+    for part in legacy.filter(|part| !plan.is_regrouped(&part.name)) {
         let old = applied.clone().find(|old| continues(part, old));
-        let missing = old.map(|old| missing_deletes(old, &plan.parts[&part.name]));
-        if matches!(missing, Some(Deletes::Written | Deletes::Checked)) {
+        if old.is_some_and(|old| plan.adds_deletes(&part.name, old)) {
             let message = format!(
                 "stage {:?} now deletes the rows that it drops, but not those that it has dropped so far",
                 part.name

@@ -129,8 +129,15 @@ fn compare(
     found
 }
 
+impl Plan {
+    /// True if a part deletes the rows that it drops, and the applied stage that it continues has not.
+    pub fn adds_deletes(&self, part: &str, applied: &StageDefinition) -> bool {
+        self.parts.get(part).is_some_and(|new| missing_deletes(applied, new) >= Deletes::Written)
+    }
+}
+
 /// Returns the deletes that a new plan has, and an applied stage does not write.
-pub(super) fn missing_deletes(applied: &StageDefinition, new: &PartPlan) -> Deletes {
+fn missing_deletes(applied: &StageDefinition, new: &PartPlan) -> Deletes {
     let steps = applied.plugins.iter().map(|used| &used.step);
     let lacking = steps.filter(|step| !step.description.keeps_records && step.deletes == Deletes::Ignored);
     lacking.filter_map(|step| new.deletes.get(step.index?).copied()).max().unwrap_or_default()
