@@ -42,6 +42,7 @@ pub mod partitioner;
 pub mod pipeline;
 pub mod plugin;
 pub mod profile;
+mod rejected_rows;
 pub mod runner;
 pub mod runtime;
 pub mod schemas;

@@ -11,6 +11,7 @@ use crate::stage::{Deletes, KeyUse, PieceUse};
 use crate::state::CopiedRows;
 use millstream_planner::pipeline::order::{bits, numbering_of, readers};
 use millstream_planner::pipeline::spec::{PipelineSpec, PluginUse, Repartition, StageDefinition};
+use millstream_planner::stage::Position;
 
 /// The most records of a call to a plugin that reads state or runs a pattern for each record.
 pub(super) const SLOW_RECORDS_MAX: usize = 256;
@@ -36,6 +37,7 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
         keys.is_always_hashed |= (plugin.keys == Keys::Hashed && spec.level > 1)
             || matches!(plugin.groups, Some(Groups::Equal(_)));
     }
+    keys.spares_changes = bits(stage.plugins.iter().map(|used| used.step.spares_changes));
     keys.feeds_copy = stage.reading.stated.is_none() && feeds_copy(spec, stage, &mut BTreeSet::new());
     keys.copied_rows = copied_rows(spec, stage, &mut BTreeSet::new()).filter(|_| keys.is_planned);
     keys.deleting_plugins = match stage.reading.is_regrouped {
@@ -48,6 +50,7 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
             .take_while(|deletes| matches!(deletes, Deletes::Checked | Deletes::Converted))
             .count(),
     };
+    plan_rejected_rows(spec, stage, &mut keys);
     keys.ticks = bits(stage.descriptions().map(|plugin| plugin.ticks));
     keys.starts = stage.descriptions().any(|plugin| plugin.starts);
     if let Some(piece) = &stage.piece {
@@ -69,6 +72,28 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
         });
     }
     keys
+}
+
+/// A table has no outdated version of a rejected row, whoever reads it.
+fn plan_rejected_rows(spec: &PipelineSpec, stage: &StageDefinition, keys: &mut KeyUse) {
+    let (plan, part) = (spec.plan.as_deref(), stage.name_in_file());
+    keys.skips_rejected_rows = !stage.reads_rows() && !plan.is_some_and(|plan| plan.copies_table(part));
+    let (Some(plan), [(topic, _)]) = (plan, &stage.to[..]) else { return };
+    let is_chain = stage.position == Position::Stream && stage.runner.is_none() && stage.piece.is_none();
+    let writes_table = plan.writes_table(part) && plan.kind_of(topic) == Some("table");
+    if stage.reading.rules.is_legacy()
+        || !is_chain
+        || !writes_table
+        || stage.repartition == Some(Repartition::Writer)
+    {
+        return;
+    }
+    let computing = stage.plugins.iter().rposition(|used| used.step.description.writes.is_some());
+    keys.marks_rejected_rows = bits(stage.plugins.iter().enumerate().map(|(at, used)| {
+        let gets_rows = computing.is_none_or(|computing| at > computing);
+        gets_rows && !matches!(used.step.deletes, Deletes::Checked | Deletes::Converted)
+    }));
+    keys.is_compacted |= plan.writes_compacted_rows(part);
 }
 
 /// A stage that fills a table has none, because lookups would miss the rows that wait for their commit. Nor has a check

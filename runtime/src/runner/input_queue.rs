@@ -12,6 +12,7 @@ use self::repeatable::Bounds;
 use super::held_letters::HeldLetters;
 use crate::batch::{InputBatch, InputError, Position};
 use crate::plugin::message_bytes;
+use crate::rejected_rows;
 use crate::stage::{FetchedPartition, Letter, SeekTo, TopicPartition, consumer_lag};
 
 /// Bytes that one poll delivers. The first record may exceed it.
@@ -435,12 +436,15 @@ impl Incoming {
         let TopicPartition { topic, partition } = &self.partition;
         let opened = match self.opened.take() {
             Some(opened) => Some(opened),
-            None => RecordBatch::new(&self.batch).map_err(InputError::from).and_then(|batch| {
-                InputBatch::open(Position::Stream, topic, *partition, &batch, &self.batch, self.from)
-            })?,
+            None => RecordBatch::new(&self.batch)
+                .map_err(InputError::from)
+                .and_then(|batch| {
+                    InputBatch::open(Position::Stream, topic, *partition, &batch, &self.batch, self.from)
+                })?
+                .map(rejected_rows::for_sink),
         };
-        // There were only control records.
-        let Some(opened) = opened else {
+        // There were only control records, or tombstones of rejected rows.
+        let Some(opened) = opened.filter(|opened| !opened.is_empty()) else {
             self.from = self.next;
             return Ok(None);
         };

@@ -1,23 +1,24 @@
 //! The chain of a stage's plugins: the outputs of each are the input of the next.
 
+mod captured;
 pub(super) mod crash_lines;
 mod deletes;
 mod functions;
 mod narrow;
 mod numbers;
 mod promises;
+mod rejected;
 mod replays;
 mod sizes;
 mod stamps;
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use millstream_description::{CHANGE_HEADER, Description};
+use millstream_description::Description;
 
 use self::crash_lines::CrashLines;
-use self::deletes::{Deleter, with_tombstones};
+use self::deletes::Deleter;
 use self::narrow::Narrow;
 use self::stamps::Stamps;
 use super::deployment::track_record::TrackRecord;
@@ -85,6 +86,7 @@ struct Link {
     lines: Arc<CrashLines>,
     out: Transformed,
     deleter: Deleter,
+    marks_rejected_rows: bool,
     is_function: bool,
     ticks: bool,
     plugin: Arc<Plugin>,
@@ -129,6 +131,7 @@ impl Link {
             lines,
             out: Transformed::default(),
             deleter: Deleter::new(&shared.spec.keys, index),
+            marks_rejected_rows: has_bit(shared.spec.keys.marks_rejected_rows, index),
             is_function: shared.spec.keys.piece.is_some_and(|piece| has_bit(piece.functions, index)),
             ticks: has_bit(shared.spec.keys.ticks, index),
             plugin,
@@ -318,63 +321,6 @@ impl Chain {
         self.delete_rejected(input, self.deleting_plugins).await
     }
 
-    /// True if totals may have an earlier version of this record's row.
-    pub(super) fn replaces_row(&self, input: &InputBatch, index: u32) -> bool {
-        let headers = input.fields(&input.records[index as usize]).fields().2;
-        let is_new =
-            || headers.last_of(CHANGE_HEADER.as_bytes()).is_some_and(|mark| mark.value == Some(b"c"));
-        self.deleting_plugins > 0 && self.timers_ms.is_none() && !(self.feeds_copy && is_new())
-    }
-
-    /// Maps a tombstone in the place of a single row at which a plugin has failed.
-    pub(super) async fn transform_failed(
-        &mut self,
-        row: &InputBatch,
-        rejections: &[Rejection],
-    ) -> Result<(), (usize, PluginError)> {
-        self.rejected = rejections.to_vec();
-        self.timers_ms = None;
-        self.delete_rejected(row, self.links.len()).await
-    }
-
-    /// The earlier version of a row that one of so many first plugins has rejected is outdated. So the batch is mapped again,
-    /// with a tombstone in the row's place.
-    async fn delete_rejected(
-        &mut self,
-        input: &InputBatch,
-        plugins: usize,
-    ) -> Result<(), (usize, PluginError)> {
-        let mut deleted = BTreeMap::new();
-        loop {
-            let mut blamed = None;
-            for rejection in self.rejected.iter().filter(|of| of.plugin.is_some_and(|at| at < plugins)) {
-                let (key, value, _) = input.fields(&input.records[rejection.origin as usize]).fields();
-                if key.and(value).is_some()
-                    && self.replaces_row(input, rejection.origin)
-                    && !deleted.contains_key(&rejection.origin)
-                {
-                    deleted.insert(rejection.origin, rejection.clone());
-                    blamed = rejection.plugin.zip(Some(&rejection.reason));
-                }
-            }
-            let Some((plugin, reason)) = blamed else { break };
-            if self.feeds_copy {
-                let why = format!(
-                    "it has rejected an update ({reason}), so totals would keep the old row: add `read: table` to the stage to \
-                     delete the row, also in the sink; or give the sink a stage of its own"
-                );
-                return Err((plugin, PluginError::Stop(why)));
-            }
-            let replaced = with_tombstones(input, |index| deleted.contains_key(&index));
-            self.transform_once(input, Some(replaced.map_err(|why| (plugin, PluginError::Stop(why)))?))
-                .await?;
-        }
-        // The tombstone is rejected, too, if its key is the fault.
-        self.rejected.retain(|of| !deleted.contains_key(&of.origin));
-        self.rejected.splice(..0, deleted.into_values());
-        Ok(())
-    }
-
     /// Maps `input`, or the records that replace it.
     async fn transform_once(
         &mut self,
@@ -483,6 +429,7 @@ impl Chain {
                 link.out = functions::results(current, arguments, &link.out);
             }
             link.deleter.complete(current, &mut link.out).map_err(stop)?;
+            link.mark_rejected(current, &self.topics, &self.clock).await.map_err(|error| (index, error))?;
             numbers::keep(self.numbering, index, current, &mut link.out);
             self.note_rejected(input, index, self.timers_ms.is_some() && states.is_none());
             self.last = Some(index);

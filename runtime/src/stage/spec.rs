@@ -135,6 +135,8 @@ pub struct KeyUse {
     pub call_records_max: Option<usize>,
     /// For each plugin, and for the one that a shuffle adds.
     pub deletes: [Deletes; PLUGINS_MAX + 1],
+    /// A bit for each plugin whose deletes are only for plain rows, and not for captured changes.
+    pub spares_changes: u64,
     /// True if its input has passed a compacted topic.
     pub is_compacted: bool,
     /// True for the shuffle of a table: an output without a key goes to all partitions.
@@ -157,6 +159,10 @@ pub struct KeyUse {
     pub deleting_plugins: usize,
     /// True if a sink would delete such a row, too, although the file does not ask for that.
     pub feeds_copy: bool,
+    /// A bit for each other plugin whose rejected rows become tombstones that sinks skip.
+    pub marks_rejected_rows: u64,
+    /// True if it reads no table, and so skips those tombstones, too.
+    pub skips_rejected_rows: bool,
     /// The records of its input that must reach a sink in the order of their keys.
     pub copied_rows: Option<CopiedRows>,
     pub numbering: Numbering,

@@ -48,16 +48,18 @@ struct Jq {
 
 #[millstream_sdk::describe]
 fn description(config: Config) -> Result<Description> {
-    let ends_name = |rest: &str| !rest.starts_with(|next: char| next.is_alphanumeric() || next == '_');
-    let reads = |field: &str| config.program.split(field).skip(1).any(ends_name);
-    let handles_changes =
-        reads(".op") || reads(".before") || !matches!(config.tombstones, None | Some(Tombstones::Keep));
+    let handles_tombstones = !matches!(config.tombstones, None | Some(Tombstones::Keep));
+    let reads = if config.raw_input { Reads::Unknown } else { Reads::Json };
+    // The start of the plugin reports a mistake, with its place.
+    let jq = Jq::new(config).ok();
+    let program = jq.as_ref().map(|jq| &jq.program);
+    let handles_changes = handles_tombstones || program.is_some_and(|program| program.reads_change);
     Ok(Description {
-        keys: if reads("emit") { Keys::Changed } else { Keys::Kept },
+        keys: if program.is_some_and(|program| program.calls_emit) { Keys::Changed } else { Keys::Kept },
         takes: if handles_changes { Takes::Changes } else { Takes::Any },
-        reads: if config.raw_input { Reads::Unknown } else { Reads::Json },
+        reads,
         // Small calls would tear arrays apart. From this, the host also knows that its sources must not split them.
-        is_slow: !Jq::new(config).is_ok_and(|jq| jq.takes_whole_arrays()),
+        is_slow: !jq.is_some_and(|jq| jq.takes_whole_arrays()),
         ..Description::default()
     })
 }

@@ -7,6 +7,7 @@ mod array_use;
 mod checks;
 mod constants;
 mod mistake;
+mod record_use;
 mod rewrite;
 mod selection;
 mod syntax;
@@ -37,6 +38,9 @@ pub(crate) struct Program {
     pub(crate) selection: Option<Selection>,
     /// The program may give an output another key or topic.
     pub(crate) moves_records: bool,
+    pub(crate) calls_emit: bool,
+    /// The program may read `op` or `before` of the record itself, and not only within its fields.
+    pub(crate) reads_change: bool,
     pub(crate) array_use: ArrayUse,
 }
 
@@ -53,6 +57,8 @@ impl Program {
         let mut names: Vec<_> = variables.iter().map(|at| offered[*at]).collect();
         let moves_records = checks::check(&mut term, &defined)?;
         let array_use = array_use::of(&mut term, &defined);
+        let calls_emit = record_use::calls_emit(&mut term);
+        let reads_change = record_use::names_change(code) && record_use::reads_change(&mut term, true);
         let mut constants = Vec::new();
         constants::extract(&mut term, &defined, arena, &mut constants);
         names.extend(constants.iter().map(|(name, _)| name));
@@ -72,7 +78,16 @@ impl Program {
             let first = mistakes.min_by_key(|mistake| mistake.offset(code));
             first.unwrap_or_else(|| Mistake::new(code, "the program can't be compiled"))
         })?;
-        Ok(Self { filter, variables, constants, selection, moves_records, array_use })
+        Ok(Self {
+            filter,
+            variables,
+            constants,
+            selection,
+            moves_records,
+            calls_emit,
+            reads_change,
+            array_use,
+        })
     }
 
     /// Calls `each` with the outputs. After an error, the caller must discard them. Call [`limits::begin`] before.

@@ -114,6 +114,9 @@ impl Facts {
 struct PartPlan {
     /// For each plugin.
     deletes: Vec<Deletes>,
+    /// The indexes of the plugins whose deletes are only for plain rows. They need cluster level 5.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    spares_changes: BTreeSet<usize>,
     deletes_behind_compaction: bool,
     is_regrouped: bool,
     /// The inputs in which it stops at an update or a delete. They need cluster level 5.
@@ -133,6 +136,8 @@ struct PartPlan {
 pub struct Step {
     pub description: Description,
     pub deletes: Deletes,
+    /// True if `deletes` is only for plain rows, because its pipeline takes captured changes as events.
+    pub spares_changes: bool,
     /// Its place among the part's plugins in the file. `None` if the plan has added it.
     pub index: Option<usize>,
     /// True if a query calls it.
@@ -266,6 +271,7 @@ impl Plan {
         Some(Step {
             description: self.facts.descriptions.get(part)?.get(index)?.clone(),
             deletes: *self.parts.get(part)?.deletes.get(index)?,
+            spares_changes: self.parts.get(part)?.spares_changes.contains(&index),
             index: Some(index),
             is_function: false,
         })
@@ -333,6 +339,21 @@ impl Plan {
         let mut plugins = self.running().get(part).into_iter().flatten();
         self.parts.get(part).is_some_and(|part| part.writes.is_table())
             && plugins.any(|plugin| plugin.has_state && plugin.writes == Some(Kind::Table))
+    }
+
+    pub fn writes_table(&self, part: &str) -> bool {
+        self.parts.get(part).is_some_and(|part| part.writes.is_table())
+    }
+
+    /// True if a part makes a table of a table, row by row.
+    pub fn copies_table(&self, part: &str) -> bool {
+        let mut plugins = self.running().get(part).into_iter().flatten();
+        self.writes_table(part) && self.query(part).is_none() && plugins.all(|plugin| plugin.writes.is_none())
+    }
+
+    /// True if the outputs of a part have passed a compacted topic before it.
+    pub fn writes_compacted_rows(&self, part: &str) -> bool {
+        self.parts.get(part).is_some_and(|part| part.writes.is_compacted)
     }
 
     /// True if a topic is compacted, or declared as a table.

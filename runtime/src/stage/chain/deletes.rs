@@ -5,23 +5,29 @@ use millstream_description::{CHANGE_HEADER, DROPPED_HEADER, GONE_HEADER, TABLE_H
 use millstream_record::{Header, RecordBody};
 use millstream_value::table_in_envelope;
 
+use super::captured::{Form, Forms};
 use super::next_input;
 use crate::batch::{InputBatch, Span, put_body};
 use crate::outputs::{OutputRecord, Transformed};
-use crate::stage::Deletes;
+use crate::rejected_rows::is_rejected_row;
 use crate::stage::spec::KeyUse;
+use crate::stage::{Deletes, has_bit};
 use crate::state::{is_envelope, is_truncate};
 
 const MISSED_CHANGE: &str = "it has dropped a change of a row that the totals behind it may have counted as an event: write \
     `read: table` in their stage and rebuild the pipeline, or `read: events` to keep such rows";
+const CHANGES_AS_EVENTS: &str = "it gets a captured update or delete, which a plugin takes as an event, but the totals \
+    behind it read a table: write `read: table` in that plugin's stage, or `read: events` in the stage of the totals";
 
 /// Adds the deletes of one plugin.
 pub(super) struct Deleter {
     deletes: Deletes,
-    is_compacted: bool,
+    pub(super) is_compacted: bool,
     /// True if its rows are the results of an earlier plugin, so that no tombstone in the stage's input could delete them.
     gets_results: bool,
-    has_changed_keys: bool,
+    /// Set if only plain rows get deletes.
+    forms: Option<Forms>,
+    pub(super) has_changed_keys: bool,
     has_dropped: bool,
 }
 
@@ -34,6 +40,7 @@ impl Deleter {
             deletes,
             gets_results,
             is_compacted: keys.is_compacted,
+            forms: has_bit(keys.spares_changes, index).then(Forms::default),
             has_changed_keys: false,
             has_dropped: false,
         }
@@ -53,6 +60,12 @@ impl Deleter {
         for ((index, record), is_rejected) in (0..).zip(&input.records).zip(&mut is_rejected) {
             let (own, later) = rest.split_at(rest.partition_point(|output| output.index == index));
             rest = later;
+            if self.spares(input.fields(record))? {
+                let first = out.outputs.len();
+                out.outputs.extend(own);
+                name_table(input.fields(record).fields().1, out, first);
+                continue;
+            }
             if is_checked && own.len() > 1 {
                 return Err(failure("has made several records of one row"));
             }
@@ -65,7 +78,7 @@ impl Deleter {
                 out.outputs.extend(own);
                 continue;
             }
-            let mut bodies =
+            let bodies =
                 own.iter().filter_map(|output| RecordBody::parse(output.body?.of(&out.payload)).ok());
             self.has_changed_keys |= bodies.clone().any(|body| body.key() != key);
             let mark =
@@ -77,12 +90,7 @@ impl Deleter {
                 out.outputs.extend(own);
                 continue;
             }
-            // Without a mark, only the envelope says that the row is deleted.
-            let is_delete = |value| is_envelope(value, r#""d""#);
-            let has_lost_delete = key.is_some()
-                && mark.is_none()
-                && is_delete(value)
-                && bodies.any(|body| !is_delete(body.fields().1));
+            let has_lost_delete = key.is_some() && mark.is_none() && loses_delete(value, bodies);
             let is_tombstone = key.is_some() && value.is_none();
             // Compaction may have removed the delete before an insert.
             let is_new = mark == Some(b"c") && !self.is_compacted;
@@ -91,7 +99,7 @@ impl Deleter {
             if (key.is_none() && is_truncate(mark, value)) || (is_tombstone && (own.is_empty() || is_checked))
             {
                 *is_rejected = false;
-                self.has_dropped |= is_tombstone;
+                self.has_dropped |= is_tombstone && !is_rejected_row(input.fields(record));
                 out.outputs.push(unchanged);
             } else if !is_outdated && (!(own.is_empty() || has_lost_delete) || *is_rejected || is_new) {
                 out.outputs.extend(own);
@@ -108,6 +116,21 @@ impl Deleter {
         }
         Ok(())
     }
+
+    /// True if a record is a captured change, which the pipeline takes as an event. Totals of rows can't follow that.
+    fn spares(&mut self, record: RecordBody<'_>) -> Result<bool, String> {
+        match self.forms.as_mut().map(|forms| forms.of(record)) {
+            None | Some(Form::PlainRow) => Ok(false),
+            Some(Form::Replacement) if self.deletes == Deletes::Checked => Err(CHANGES_AS_EVENTS.to_owned()),
+            Some(_) => Ok(self.deletes != Deletes::Checked),
+        }
+    }
+}
+
+/// True if only the envelope says that a row is deleted, and an output no longer does.
+fn loses_delete<'a>(value: Option<&[u8]>, mut outputs: impl Iterator<Item = RecordBody<'a>>) -> bool {
+    const DELETE: &str = r#""d""#;
+    is_envelope(value, DELETE) && outputs.any(|body| !is_envelope(body.fields().1, DELETE))
 }
 
 /// Gives the outputs from `first` on the name of their envelope's table.

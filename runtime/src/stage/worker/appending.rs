@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_port::FetchedPartition;
-use millstream_record::RecordBatch;
+use millstream_record::{RecordBatch, RecordBody};
 
 use super::processor::{BatchProcessor, Halt};
 use super::unit::BatchCounts;
@@ -65,11 +65,13 @@ impl BatchProcessor {
             let found = rejections.binary_search_by_key(&origin, |rejection| rejection.origin);
             found.is_ok_and(|at| rejections[at].output.is_none())
         };
+        let marks_rejected_rows = self.shared.spec.keys.marks_rejected_rows != 0;
+        let is_mark = |body| marks_rejected_rows && RecordBody::trusted(body).fields().1.is_none();
         let mut moves = false;
         let assembler = &mut self.unit.assembler;
         for record in output.records() {
             // The outputs of a rejected row are those of its tombstone.
-            if (has_rows || !is_rejected(record.origin))
+            if (has_rows || !is_rejected(record.origin) || is_mark(record.body))
                 && (refused.is_empty() || assembler.takes_output(&record, now_ms).is_ok())
             {
                 moves |= assembler.push(input, placing, &record) != input.partition;

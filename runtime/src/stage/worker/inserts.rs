@@ -23,7 +23,11 @@ impl BatchProcessor {
         let Some(check) = shared.insert_checks.iter().find(|check| *check.topic() == input.topic) else {
             let at = shared.spec.from.iter().position(|topic| *topic == input.topic);
             let is_checked = at.is_some_and(|at| has_bit(shared.spec.keys.checked_upstream, at));
-            return Ok(if is_checked { without_tombstones(input) } else { input });
+            return Ok(match (is_checked, shared.spec.keys.skips_rejected_rows) {
+                (true, _) => without_tombstones(input),
+                (false, true) => crate::rejected_rows::for_events(input),
+                (false, false) => input,
+            });
         };
         let Some(state) = self.state_of(input.partition) else {
             return Err(Halt::NoRoom(format!("the state of partition {} is not open", input.partition)));

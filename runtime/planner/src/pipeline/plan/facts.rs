@@ -271,6 +271,7 @@ pub fn check_description(
         if problems.error_count() > 0
             || pairs.any(|(new, old)| {
                 new.deletes != old.deletes
+                    || new.spares_changes != old.spares_changes
                     || new.is_regrouped != old.is_regrouped
                     || new.only_inserts != old.only_inserts
                     || new.origins != old.origins

@@ -3,6 +3,7 @@
 
 mod inserts;
 mod origins;
+mod plain_rows;
 mod sql;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +14,7 @@ use millstream_description::{Description, Groups, Keys, Kind, Takes};
 pub(super) use self::inserts::continued_totals;
 use self::inserts::{Checks, find_checks};
 pub(super) use self::origins::foreign_origins;
+use self::plain_rows::{spare_changes, with_row_filters};
 pub(super) use self::sql::query_input;
 use super::super::problem::Problems;
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition, builtin_of};
@@ -38,9 +40,14 @@ pub(super) fn decide(
     facts: &Facts,
     problems: &mut Problems,
 ) -> BTreeMap<String, PartPlan> {
-    let facts = with_stated_tables(spec, facts);
-    let mut planner = Planner { checks: find_checks(spec, &facts), ..Planner::new(spec, &facts, problems) };
+    let stated = with_stated_tables(spec, facts);
+    let for_rows = with_row_filters(spec, &stated);
+    let facts = for_rows.as_ref().unwrap_or(&stated);
+    let mut planner = Planner { checks: find_checks(spec, facts), ..Planner::new(spec, facts, problems) };
     planner.plan_all();
+    if for_rows.is_some() {
+        spare_changes(spec, &stated, &mut planner.parts);
+    }
     planner.parts
 }
 

@@ -17,7 +17,8 @@ pub(in crate::pipeline::plan) fn query_input(
     if sql.read.get(topic) == Some(&Kind::Events) {
         return Some(InputKind::StatedEvents);
     }
-    let facts = &super::with_stated_tables(spec, facts);
+    let stated = super::with_stated_tables(spec, facts);
+    let facts = &super::with_row_filters(spec, &stated).unwrap_or(stated);
     Planner::new(spec, facts, &mut Problems::new("")).read_by(sql, topic).for_query()
 }
 
