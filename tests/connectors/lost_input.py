@@ -451,6 +451,31 @@ def test_the_state_of_a_deleted_pipeline_does_not_continue_with_another_table(no
     assert not check_fails(node, "kept.rows")
 
 
+@not_in_gate
+def test_the_copies_of_a_deleted_pipeline_do_not_continue_with_another_table(node: Node, server: Postgres) -> None:
+    table = Table(node, server, "gone")
+    table.pipeline["topics"]["gone.copy"] = {"partitions": 1, "config": {"cleanup.policy": "compact"}}
+    table.pipeline["stages"]["plain"] = {"from": table.rows, "to": "gone.copy"}
+    node.apply(table.pipeline)
+
+    def copied() -> list[str]:
+        return sorted(key for key, row in dict(node.records("gone.copy")).items() if row)
+
+    until_equal(copied, ["1", "2"], "the first table is copied")
+    node.run("pipeline", "delete", "gone")
+    node.run("topic", "delete", table.rows)
+    node.apply(table.pipeline)
+    produce(node, table.rows, [("2", {"id": 2, "amount": 5}), ("3", {"id": 3, "amount": 1})])
+    for name in ("plain", "copy"):
+        expect_stop(node, "gone", name, "topic gone.rows was deleted with")
+    equal((["1", "2"], "1 2"), (copied(), table.copied()))
+    server.sql("TRUNCATE gone")
+    node.run("pipeline", "acknowledge", "gone/copy")
+    until_equal(table.copied, "2 3", "the sink has the new table")
+    node.run("pipeline", "rebuild", "gone/plain")
+    until_equal(copied, ["2", "3"], "the copy has the new table")
+
+
 def test_a_view_has_nothing_to_acknowledge(node: Node, _: Postgres) -> None:
     view = builtin("filter", field="n", gte=1) | {"from": "seen.in"}
     node.apply({"pipeline": "seen", "topics": {"seen.in": {}}, "views": {"some": view}})
@@ -621,6 +646,7 @@ def main() -> None:
         test_a_table_that_is_recreated_after_it_was_read_stops_its_readers,
         test_a_copy_of_a_recreated_table_stops_unless_its_pipeline_was_deleted,
         test_the_state_of_a_deleted_pipeline_does_not_continue_with_another_table,
+        test_the_copies_of_a_deleted_pipeline_do_not_continue_with_another_table,
         test_records_behind_the_call_of_a_timer_are_lag,
         test_records_that_expire_get_a_warning_and_their_loss_stays,
         test_a_stage_that_waits_has_the_lag_of_its_group,

@@ -35,7 +35,7 @@ use uuid::Uuid;
 use self::holds::Holds;
 pub use self::port::GuardedPorts;
 pub(crate) use self::progress::UnreadDeletes;
-use self::progress::{Bounds, Progress, Retention};
+use self::progress::{Bounds, Keeper, Progress, Retention};
 pub use self::report::InputReport;
 pub use self::stored::unread_tombstones;
 use crate::backend::{DocumentError, Documents, Snapshot, TopicError, Topics};
@@ -79,8 +79,8 @@ struct Input {
     ignores_deletes: bool,
     /// True if the topic is compacted, and the stage's results follow its rows. An uncompacted topic only carries changes.
     is_table: bool,
-    /// The id of the changelog that gets the rows of that table.
-    state_id: Option<Uuid>,
+    /// The places that get the rows of that table.
+    keepers: Vec<Keeper>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -223,7 +223,7 @@ impl Inputs {
             let follows_rows =
                 || stage.needs_deletes(false) || (needs_deletes && self.copies_to_table(stage));
             let is_table = retention.tombstones_ms.is_some() && follows_rows();
-            let state_id = is_table.then(|| self.state_behind(snapshot, stage)).flatten();
+            let keepers = if is_table { self.keepers_of(snapshot, stage) } else { Vec::new() };
             Some(Input {
                 key,
                 source,
@@ -233,23 +233,33 @@ impl Inputs {
                 needs_versions: stage.is_check(),
                 ignores_deletes,
                 is_table,
-                state_id,
+                keepers,
             })
         };
         stage.from.iter().filter_map(input).collect()
     }
 
-    /// Returns the id of the stage's changelog, or else that of the stage behind its shuffle.
-    fn state_behind(&self, snapshot: &Snapshot, stage: &StageDefinition) -> Option<Uuid> {
+    /// Returns the places in which the rows that a stage has read outlive its pipeline: the system of a sink, the state,
+    /// or else the outputs. The stage behind its shuffle counts as a part of it.
+    fn keepers_of(&self, snapshot: &Snapshot, stage: &StageDefinition) -> Vec<Keeper> {
         let specs = self.flows.pipelines(snapshot);
-        let spec = specs.iter().find(|spec| spec.stages.iter().any(|other| other.group == stage.group))?;
+        let spec = specs.iter().find(|spec| spec.stages.iter().any(|other| other.group == stage.group));
+        let Some(spec) = spec else { return Vec::new() };
         let is_shuffle = |topic: &String| {
             topic.starts_with(REPARTITION_PREFIX) && stage.to.iter().any(|(output, _)| output == topic)
         };
         let readers =
             spec.stages.iter().filter(|other| other.from.iter().any(|(topic, _)| is_shuffle(topic)));
         let changelog = |of: &StageDefinition| snapshot.topic(&of.stored_name(&spec.name).changelog());
-        std::iter::once(stage).chain(readers).find_map(changelog).map(|topic| topic.id)
+        let halves: Vec<_> = std::iter::once(stage).chain(readers).collect();
+        if halves.iter().any(|half| half.runner.is_some()) {
+            return vec![Keeper::Outside];
+        }
+        if let Some(state) = halves.iter().copied().find_map(changelog) {
+            return vec![Keeper::Topic(state.id)];
+        }
+        let outputs = halves.iter().flat_map(|half| &half.to).filter(|(topic, _)| !is_shuffle(topic));
+        outputs.filter_map(|(topic, _)| snapshot.topic(topic)).map(|topic| Keeper::Topic(topic.id)).collect()
     }
 
     /// True if a stage without state writes a compacted topic, which then keeps the rows that the stage passes on.

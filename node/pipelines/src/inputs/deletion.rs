@@ -43,12 +43,12 @@ impl Inputs {
         }
     }
 
-    /// Notes the tables that the state of a pipeline has rows of. The watcher may not have seen its first commits yet.
+    /// Notes the tables whose rows a pipeline leaves behind. The watcher may not have seen its first commits yet.
     pub(crate) async fn before_removal(&self, spec: &PipelineSpec) {
         let snapshot = self.documents.snapshot();
         let inputs = spec.stages.iter().flat_map(|stage| self.inputs_of(&snapshot, stage));
         let noting = inputs
-            .filter(|input| input.state_id.is_some())
+            .filter(|input| input.is_table)
             .map(|input| timeout(DELAY_MAX, self.note_unread(input, Duration::ZERO)));
         if !join_all(noting).await.iter().all(|noted| matches!(noted, Ok(Ok(())))) {
             tracing::warn!(pipeline = spec.name, "can't tell which tables the pipeline has read");

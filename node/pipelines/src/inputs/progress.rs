@@ -53,6 +53,15 @@ pub(crate) enum UnreadDeletes {
     MayHaveExpired,
 }
 
+/// A place that keeps the rows of a table, or results of them, after their pipeline is deleted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Keeper {
+    /// A changelog or an output, by its id.
+    Topic(Uuid),
+    /// The system that a sink writes. Nobody tells us when it is emptied.
+    Outside,
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Progress {
@@ -74,8 +83,9 @@ pub(super) struct Progress {
     has_rows: bool,
     /// True if the group has read from a topic that is [its table](Input::is_table).
     has_table: bool,
-    /// The id of the changelog with the rows of that table. It outlives its pipeline, so this entry must, too.
-    pub(super) state_id: Option<Uuid>,
+    /// The places with the rows of that table, or of a lost one. They outlive their pipeline, so this entry must, too.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) keepers: Vec<Keeper>,
     /// The ends of the topic at the last acknowledgement, if the group [needs all versions](Input::needs_versions).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     gaps_accepted_before: Vec<i64>,
@@ -151,7 +161,7 @@ impl Progress {
         }
         let mut loss = Loss::default();
         // A pipeline replaces its own topics only when it fills them again.
-        if (self.is_applied || self.state_id.is_some()) && !self.topic.starts_with(REPARTITION_PREFIX) {
+        if (self.is_applied || !self.keepers.is_empty()) && !self.topic.starts_with(REPARTITION_PREFIX) {
             loss = Loss { counted_until: BTreeMap::new(), ..self.loss };
             // The rows of a table end with its topic, and no tombstone says so.
             if self.has_table {
@@ -162,7 +172,8 @@ impl Progress {
                 loss.add(partition, offsets, Cause::TopicDeletion, self.has_rows);
             }
         }
-        Self { loss, ..Self::new((self.group, self.topic), source_id) }
+        let keepers = if loss.may_lack_deletes { self.keepers } else { Vec::new() };
+        Self { keepers, loss, ..Self::new((self.group, self.topic), source_id) }
     }
 
     pub(super) fn key(&self) -> Key {
@@ -183,7 +194,8 @@ impl Progress {
         self.is_applied = true;
         // The group's offsets are deleted with the topic, so they may be gone before this node knows why.
         self.has_table = input.is_table && (self.has_table || bounds.iter().any(Bounds::has_read));
-        self.state_id = input.state_id.filter(|_| self.has_table);
+        let has_left_rows = self.has_table || self.loss.may_lack_deletes;
+        self.keepers = if has_left_rows { input.keepers.clone() } else { Vec::new() };
         if input.ignores_deletes {
             (self.tombstones_kept_ms, self.loss.may_lack_deletes) = (None, false);
         }

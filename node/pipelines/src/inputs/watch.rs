@@ -16,7 +16,7 @@ use millstream_runtime::runtime::Runtime;
 use millstream_runtime::stage::{GroupPosition, StageStatus, TopicPartition, consumer_lag, on_beat};
 use tokio::time::timeout;
 
-use super::progress::{Bounds, Halted, Mark, Progress};
+use super::progress::{Bounds, Halted, Keeper, Mark, Progress};
 use super::report::Risk;
 use super::{Input, InputError, Inputs, Key, read_bounds, source_of, stored};
 use crate::backend::{DocumentError, Snapshot};
@@ -313,13 +313,16 @@ impl Inputs {
                 continue;
             }
             let mut released = progress.clone();
-            released.state_id.take_if(|id| snapshot.topics().iter().all(|topic| topic.id != *id));
+            released.keepers.retain(|keeper| match keeper {
+                Keeper::Topic(id) => snapshot.topics().iter().any(|topic| topic.id == *id),
+                Keeper::Outside => true,
+            });
             let source = source.filter(|_| !is_replaced);
             released
                 .release(source.as_ref().and_then(|(name, _)| self.retention_of(name, true).tombstones_ms));
             let can_continue =
                 source.is_some() && (progress.tombstones_kept_ms.is_some() || progress.loss.exists());
-            let released = (can_continue || released.state_id.is_some()).then_some(released);
+            let released = (can_continue || !released.keepers.is_empty()).then_some(released);
             let replace = |stored: Option<Progress>| {
                 if stored.as_ref() == Some(&progress) { released.clone() } else { stored }
             };

@@ -16,7 +16,7 @@ fn input(retention: Retention) -> Input {
         needs_versions: false,
         ignores_deletes: false,
         is_table: needs_deletes,
-        state_id: None,
+        keepers: Vec::new(),
     }
 }
 
@@ -226,10 +226,10 @@ fn a_deleted_table_stops_a_group_that_has_read_any_of_its_rows() {
     assert!(stops(progress), "the offsets may go before the topic");
     assert!(!stops(caught_up(&Input { is_table: false, ..input.clone() })));
 
-    for state_id in [None, Some(Uuid::max())] {
-        let mut deleted = caught_up(&Input { state_id, ..input.clone() });
+    for keepers in [vec![], vec![Keeper::Topic(Uuid::max())], vec![Keeper::Outside]] {
+        let mut deleted = caught_up(&Input { keepers: keepers.clone(), ..input.clone() });
         deleted.release(Some(DAY));
-        assert_eq!(stops(deleted), state_id.is_some(), "a deleted pipeline keeps only the rows in its state");
+        assert_eq!(stops(deleted), !keepers.is_empty(), "a deleted pipeline stops only if its rows are kept");
     }
 }
 
