@@ -99,8 +99,7 @@ def test_a_copy_stops_at_a_row_that_was_overtaken(node: Node) -> None:
         node.run("pipeline", "delete", "o")
 
 
-@not_in_gate
-def test_a_partitioned_look_up_stops_at_a_truncate_on_another_broker(_: Node) -> None:
+def stop_at_a_truncate_on_another_broker(last_policy: str) -> None:
     def ask(partition: int) -> None:
         producer = Producer({"bootstrap.servers": node.bootstrap})
         producer.produce("ask", "{}", str(partition), partition)
@@ -117,9 +116,20 @@ def test_a_partitioned_look_up_stops_at_a_truncate_on_another_broker(_: Node) ->
         until_equal(lambda: [of["partitions"] for of in stages(node, "t")[0]["tables"]], [1] * 3, "each has one")
         node.request("POST", "topics/rows/settings", {"settings": {"cleanup.policy": "delete"}})
         eventually(lambda: change(node, "rows", 0, None, 1) or len(node.records("rows")) > 3, "the TRUNCATE is stored")
+        node.request("POST", "topics/rows/settings", {"settings": {"cleanup.policy": last_policy}})
         ask(1)
         expect_failure(node, "t", "has a TRUNCATE, which the look-ups")
         equal(3, len(node.records("t")))
+
+
+@not_in_gate
+def test_a_partitioned_look_up_stops_at_a_truncate_on_another_broker(_: Node) -> None:
+    stop_at_a_truncate_on_another_broker("delete")
+
+
+@not_in_gate
+def test_a_partitioned_look_up_stops_at_a_truncate_from_before_compaction(_: Node) -> None:
+    stop_at_a_truncate_on_another_broker("compact")
 
 
 @not_in_gate
@@ -181,6 +191,7 @@ def main() -> None:
         test_totals_on_captured_events_stop_at_a_dropped_change,
         test_a_copy_stops_at_a_row_that_was_overtaken,
         test_a_partitioned_look_up_stops_at_a_truncate_on_another_broker,
+        test_a_partitioned_look_up_stops_at_a_truncate_from_before_compaction,
         test_the_state_shows_chosen_partitions_and_the_keys_of_versions,
     ]
     with Node() as node:

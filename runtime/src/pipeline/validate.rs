@@ -239,7 +239,7 @@ pub(super) fn resolve(
         shuffle: Default::default(),
         plugins,
         canary,
-        tables: stage.tables.iter().map(table).collect(),
+        tables: stage.tables.iter().map(|definition| table(definition, stage)).collect(),
         standby: stage.standby,
         time: stage.time.clone(),
         to: names(&stage.to),
@@ -262,9 +262,14 @@ fn is_compacted(spec: &PipelineSpec, topics: &dyn TopicCatalogue, topic: &str) -
     topics.config_of(topic, POLICY).or_else(declared).is_some_and(|policy| policy.contains("compact"))
 }
 
-fn table(definition: &TableDefinition) -> StageTable {
+fn table(definition: &TableDefinition, stage: &StageDefinition) -> StageTable {
     let TableDefinition { name, topic, place: _, is_partitioned } = definition;
-    StageTable { name: name.clone(), topic: topic.as_str().into(), is_partitioned: *is_partitioned }
+    StageTable {
+        name: name.clone(),
+        topic: topic.as_str().into(),
+        is_partitioned: *is_partitioned,
+        trusts_compaction: stage.reading.rules.is_legacy(),
+    }
 }
 
 /// Checks that one plugin of a stage at most keeps state, and that tables and standbys are of use.

@@ -44,6 +44,8 @@ pub struct StageTable {
     /// True if the topic has the partitions of the stage's input, by the same keys. Then each partition of the input needs
     /// only the one with its number.
     pub is_partitioned: bool,
+    /// True under the legacy rules: a topic that is compacted now is taken to have no TRUNCATE.
+    pub trusts_compaction: bool,
 }
 
 /// A table as the plugin sees it from one partition of the stage's input.
@@ -157,10 +159,10 @@ impl Tables {
         let mut is_found = copied.iter().any(|part| !part.truncates.borrow().is_empty());
         let is_elsewhere = |at: &i32| copied.iter().all(|part| part.copy.of.partition != *at);
         let rest: Vec<i32> = (0..count).filter(is_elsewhere).collect();
-        // A compacted topic takes no record without a key.
+        // A compacted topic takes no record without a key, but it may have got one under an earlier policy.
         let policy =
             || self.copies.backend.placement.config(&table.topic, "cleanup.policy").unwrap_or_default();
-        if rest.is_empty() || policy().contains("compact") {
+        if rest.is_empty() || (table.trusts_compaction && policy().contains("compact")) {
             return Ok(is_found);
         }
         let changelogs = &**self.copies.changelogs();
@@ -258,7 +260,7 @@ impl Tables {
             let missing = || StateError::Unavailable(format!("topic {topic:?} does not exist"));
             self.copies.backend.placement.partitions(topic).ok_or_else(missing)
         };
-        let StageTable { name, topic, is_partitioned } = table;
+        let StageTable { name, topic, is_partitioned, .. } = table;
         let partitions = count(topic)?;
         if !is_partitioned {
             return Ok(0..partitions);

@@ -50,7 +50,12 @@ fn append_row(cluster: &MemoryCluster, partition: i32, key: &str, value: Option<
 }
 
 fn names() -> Vec<StageTable> {
-    vec![StageTable { name: "names".to_owned(), topic: "names".into(), is_partitioned: false }]
+    vec![StageTable {
+        name: "names".to_owned(),
+        topic: "names".into(),
+        is_partitioned: false,
+        trusts_compaction: false,
+    }]
 }
 
 const FOLLOWING: [StateStandby; 1] = [StateStandby { partition: 0, restoring: None, error: None }];

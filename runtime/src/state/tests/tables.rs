@@ -15,7 +15,12 @@ async fn with_table(partitions: usize) -> Fixture {
 async fn open(fixture: &mut Fixture) {
     let (cluster, stores) = (Arc::new(fixture.cluster.clone()), Arc::new(fixture.stores.clone()));
     let backend = StateBackend { changelogs: cluster.clone(), stores, placement: cluster };
-    let table = StageTable { name: "names".to_owned(), topic: "names".into(), is_partitioned: false };
+    let table = StageTable {
+        name: "names".to_owned(),
+        topic: "names".into(),
+        is_partitioned: false,
+        trusts_compaction: false,
+    };
     fixture.states = StageStates::new(backend, fixture.clock.clone(), stage_changelog(), vec![table]);
     fixture.states.open(0, positions()).await.unwrap();
 }
