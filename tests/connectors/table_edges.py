@@ -325,6 +325,54 @@ def test_errors_of_an_access_log_have_the_right_count_or_none(node: Node, _: Pos
         assert refused.returncode and 'reads "count", but' in refused.stdout + refused.stderr, refused
 
 
+@not_in_gate
+def test_no_reader_gets_a_count_that_was_not_computed(node: Node, _: Postgres) -> None:
+    def jq(program: str) -> Row:
+        return builtin("jq", program=program)
+
+    def file(stages: Row) -> Row:
+        topics = {f"u.{name}": kept(1) for name in ("in", "out", "mid", "other")} | {"u.rows": TABLE}
+        columns = {"status": "integer", "path": "text", "count": "bigint"}
+        views = {"u.view": errors | {"from": "u.in"}}
+        topics["u.mid"] = kept(1) | {"columns": columns}
+        stages = {name: {"from": "u.view", "to": "u.out"} | stage for name, stage in stages.items()}
+        return {"pipeline": "u", "topics": topics, "views": views, "stages": stages}
+
+    def query(text: str) -> Row:
+        return {"pipeline": "uq", "topics": {"uq": kept(1)}, "stages": {"q": {"sql": text, "to": "uq"}}}
+
+    errors = builtin("access-log-errors")
+    look_up = builtin("enrich", table="row")
+    tables = {"tables": {"row": "u.rows"}}
+    join = builtin("join", topics={"a": "u.view", "b": "u.other"}, within="1s")
+    joined = {"from": ["u.view", "u.other"]}
+    programs = ["{a: .} | .a.count > 1", ". as $r | $r.count", "{path, count}", '."count"', 'getpath(["count"])']
+    wrong = [file({"s": jq(program)}) for program in [*programs, ". as {count: $n} | $n"]]
+    wrong += [
+        file({"s": joined | {"plugins": [join, jq("select(.a.count > 1)")]}}),
+        file({"s": {"by": "count"}}),
+        file({"t": {"to": "u.rows"}, "s": tables | {"from": "u.in", "plugins": [look_up, jq(".row.count > 1")]}}),
+        query('SELECT path FROM "u.mid" WHERE count > 1'),
+    ]
+    copy = {"copy": {"to": "u.mid"}}
+    node.apply(file(copy))
+    for one in wrong:
+        refused = node.attempt("plan", node.write(one))
+        assert 'reads "count", but' in refused.stdout + refused.stderr, (one["stages"], refused)
+    right = [
+        file({"s": jq('del(.a.count) | {path, count: 1, url: "stats.count.example/count"}')}),
+        file({"s": joined | {"plugins": [join, jq("select(.b.count > 1)")]}}),
+        file({"s": tables | {"plugins": [look_up, jq(".row.count > 1")]}}),
+        query('SELECT * FROM "u.mid"'),
+        query('SELECT path, count(*) AS count FROM "u.mid" GROUP BY path'),
+    ]
+    for one in right:
+        node.run("plan", node.write(one))
+    node.apply(file(copy | {"s": jq("{path, status}")}))
+    produce(node, "u.in", enumerate([{"status": 404, "path": "/a"}, {"status": 200, "path": "/b"}]))
+    until_equal(lambda: values(node, "u.out"), [{"path": "/a", "status": 404}], "the error passes")
+
+
 def test_a_number_and_its_text_have_two_keys_in_a_window(node: Node, _: Postgres) -> None:
     forms: Row = {"close": {"window": "1s"}, "change": {"window": "1s", "emit": "change"}}
     forms["session"] = {"window": {"session": "1s"}}
@@ -364,6 +412,7 @@ def main() -> None:
         test_a_replay_counts_no_record_twice,
         test_a_header_does_not_make_rows_of_events,
         test_errors_of_an_access_log_have_the_right_count_or_none,
+        test_no_reader_gets_a_count_that_was_not_computed,
         test_a_number_and_its_text_have_two_keys_in_a_window,
         test_two_tables_stay_apart_behind_a_plugin_that_removes_their_names,
         test_ranks_and_renamed_groups_reach_postgres,

@@ -19,6 +19,7 @@ mod queries;
 pub mod release_0_3;
 mod rules;
 mod shuffle;
+mod uncomputed;
 mod upstream;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -15,6 +15,7 @@ use super::outdated::outdated_stages;
 use super::planner::{continued_totals, decide, foreign_origins, kinds, outputs_in, writes};
 use super::queries::{check_compacted_results, plan_queries};
 use super::shuffle::{Shuffle, hash_new_keys, keep_shuffles};
+use super::uncomputed::check_uncomputed;
 use super::{Facts, PartPlan, Plan, VERSION};
 
 pub(super) const POLICY: &str = "cleanup.policy";
@@ -87,6 +88,7 @@ pub fn make_plan(
         deployed: None,
         may_narrow: true,
     };
+    check_uncomputed(spec, &plan, &mut problems);
     check_moved_inputs(spec, &plan, cluster, &mut problems);
     check_earlier_drops(spec, &plan, cluster, &mut problems);
     check_other_readers(spec, &plan, cluster, &mut problems);

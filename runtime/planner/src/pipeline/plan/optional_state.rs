@@ -4,7 +4,7 @@ use millstream_description::Description;
 use millstream_port::Delivery;
 use serde_json::Value as Json;
 
-use super::super::problem::Problems;
+use super::super::problem::{Place, Problems};
 use super::super::spec::{PluginUse, StageDefinition};
 use crate::stage::Position;
 
@@ -38,17 +38,24 @@ pub(super) fn lacking_field(
     plugin: &Description,
     problems: &mut Problems,
 ) -> Option<String> {
-    let reads = |field: &&String| match &plugin.fields {
-        Some(paths) => names(&paths.clone().into(), field),
-        None => !plugin.keeps_records && names(config, field),
-    };
-    if let Some(field) = lacks.as_ref().filter(reads) {
-        let message =
-            format!("plugin {:?} reads {field:?}, but the plugin that computes it gets no state", used.name);
-        let remedy = "give that plugin a stage of its own, with exactly-once delivery";
-        problems.error(used.place, message, Some(remedy.to_owned()));
+    if let Some(field) = lacks.as_ref().filter(|field| reads_field(plugin, config, field)) {
+        refuse_reader(&format!("plugin {:?}", used.name), used.place, field, problems);
     }
     plugin.state_sets.clone().filter(|_| !plugin.has_state).or(lacks.filter(|_| plugin.fields.is_none()))
+}
+
+/// True if a field is among the `fields` of a plugin, or else in its configuration.
+pub(super) fn reads_field(plugin: &Description, config: &Json, field: &str) -> bool {
+    match &plugin.fields {
+        Some(paths) => names(&paths.clone().into(), field),
+        None => !plugin.keeps_records && names(config, field),
+    }
+}
+
+pub(super) fn refuse_reader(reader: &str, place: Place, field: &str, problems: &mut Problems) {
+    let message = format!("{reader} reads {field:?}, but the plugin that computes it gets no state");
+    let remedy = "give that plugin a stage of its own, with exactly-once delivery";
+    problems.error(place, message, Some(remedy.to_owned()));
 }
 
 /// True if a text in a configuration is the name of a field, or has a path to it.
