@@ -183,11 +183,33 @@ def test_a_replay_with_a_filter_takes_the_lock_without_a_right_to_the_group(_: N
         eventually(lambda: node.attempt(*replay).returncode == 0, "the member's session ends")
 
 
+@not_in_gate
+def test_a_replay_with_a_filter_sends_nothing_without_the_lock(_: Node) -> None:
+    authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    settings = {"authorizer.class.name": authorizer, "allow.everyone.if.no.acl.found": "true"}
+    replay = ["dlq", "replay", "dead", "--partition", "0"]
+    deny = ["--deny-principal", "User:ANONYMOUS", "--group", "millstream-dlq-replay.dead"]
+    with Node(settings) as node:
+        node.run("acl", "add", "--allow-principal", "User:ANONYMOUS", "--pipeline", "r")
+        stage = builtin("jq", program='error("no")') | {"on_error": {"dead_letter": "dead"}}
+        node.apply(pipeline("r", "r.in", stage) | {"topics": dict.fromkeys(["r.in", "r", "dead"], kept(1))})
+        produce(node, "r.in", [(1, {"g": 1})])
+        eventually(lambda: node.records("dead"), "the record is rejected")
+        node.run("pipeline", "pause", "r")
+        node.run("acl", "add", *deny)
+        assert "millstream-dlq-replay.dead" in node.attempt(*replay).stderr
+        equal(1, len(node.records("r.in")))
+        node.run("acl", "remove", *deny)
+        node.run(*replay)
+        equal(2, len(node.records("r.in")))
+
+
 def main() -> None:
     tests = [
         test_a_view_stops_only_the_parts_that_ask_for_it,
         test_a_filter_for_a_copy_stops_when_its_input_becomes_a_table,
         test_a_replay_with_a_filter_takes_the_lock_without_a_right_to_the_group,
+        test_a_replay_with_a_filter_sends_nothing_without_the_lock,
         test_totals_on_captured_events_stop_at_a_dropped_change,
         test_a_copy_stops_at_a_row_that_was_overtaken,
         test_a_partitioned_look_up_stops_at_a_truncate_on_another_broker,
