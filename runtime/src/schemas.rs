@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 
 pub use millstream_planner::pipeline::spec::SchemaFormat;
 
@@ -94,6 +95,12 @@ pub trait SchemaSource: Send + Sync {
         0
     }
 
+    /// True if the registry answers an import that reuses an id only when all earlier catch-ups are over 3 s old. Its other
+    /// functions must then answer from memory, and [`Self::revision`] must show each change.
+    fn delays_reuse(&self) -> bool {
+        false
+    }
+
     /// True if the registry has access control, so that plugins may read only the subjects that they are granted.
     fn is_restricted(&self) -> bool {
         false
@@ -105,11 +112,24 @@ pub trait SchemaSource: Send + Sync {
 pub(crate) struct Schemas {
     pub(crate) source: Arc<dyn SchemaSource>,
     pub(crate) cache: Arc<Cache>,
+    /// The time at which the last catch-up of [`Self::confirm`] began, on the monotonic clock.
+    confirmed: Arc<Mutex<Option<Duration>>>,
 }
 
 impl Schemas {
     pub(crate) fn new(source: Arc<dyn SchemaSource>) -> Self {
-        Self { source, cache: Arc::default() }
+        Self { source, cache: Arc::default(), confirmed: Arc::default() }
+    }
+
+    /// Waits until the source knows all that was registered `age_max` before `now`.
+    pub(crate) async fn confirm(&self, now: Duration, age_max: Duration) -> Result<(), Unavailable> {
+        if self.confirmed.lock().is_some_and(|began| now < began + age_max) {
+            return Ok(());
+        }
+        self.source.catch_up().await?;
+        let mut confirmed = self.confirmed.lock();
+        *confirmed = Some(now).max(*confirmed);
+        Ok(())
     }
 
     /// Passes a question to the source.

@@ -1,5 +1,8 @@
 """Inputs that change their kind, their partitions or their partitioner, and views that reject records."""
 
+import json
+from urllib.request import Request, urlopen
+
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from stage_edges import send
@@ -204,6 +207,45 @@ def test_a_replay_with_a_filter_sends_nothing_without_the_lock(_: Node) -> None:
         equal(2, len(node.records("r.in")))
 
 
+@not_in_gate
+def test_a_worker_that_misses_an_import_does_not_decode_with_the_old_schema(_: Node) -> None:
+    def registry(method: str, path: str, body: object = None) -> None:
+        headers = {"Content-Type": "application/json"}
+        request = Request(f"http://{node.admin}/registry/{path}", json.dumps(body).encode(), headers, method=method)
+        urlopen(request, timeout=PATIENCE).close()
+
+    def import_and_send(field: str) -> None:
+        schema = {"type": "record", "name": "R", "fields": [{"name": field, "type": "int"}]}
+        registry("PUT", "mode/s", {"mode": "IMPORT"})
+        registry("POST", "subjects/s/versions", {"id": 1, "version": 1, "schema": json.dumps(schema)})
+        producer = Producer({"bootstrap.servers": node.bootstrap})
+        producer.produce("i.in", b"\0\0\0\0\x01\x0e")
+        assert producer.flush(PATIENCE) == 0
+
+    authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    deny = ["--deny-principal", "User:ANONYMOUS", "--topic", "_schemas"]
+    with Node({"authorizer.class.name": authorizer, "allow.everyone.if.no.acl.found": "true"}) as node:
+        workers = Workers()
+        workers.bootstrap = node.bootstrap
+        file = pipeline("i", "i.in", builtin("decode", version="writer")) | {"topics": {"i.in": kept(1), "i": kept(1)}}
+        workers.file = workers.write(file)
+        node.run("topic", "create", "i.in", "-p", "1")
+        import_and_send("old")
+        try:
+            workers.start_worker(workers.admin)
+            until_equal(lambda: values(node, "i"), [{"old": 7}], "the first record is decoded")
+            node.run("acl", "add", *deny)
+            registry("DELETE", "subjects/s")
+            registry("DELETE", "subjects/s?permanent=true")
+            import_and_send("new")
+            eventually(lambda: "schema registry" in str(workers.status()) or values(node, "i")[1:], "it is fetched")
+            node.run("acl", "remove", *deny)
+            eventually(lambda: values(node, "i")[1:], "the second record is decoded")
+            equal([{"old": 7}, {"new": 7}], values(node, "i"))
+        finally:
+            Node.__exit__(workers)
+
+
 def main() -> None:
     tests = [
         test_a_view_stops_only_the_parts_that_ask_for_it,
@@ -215,6 +257,7 @@ def main() -> None:
         test_a_partitioned_look_up_stops_at_a_truncate_on_another_broker,
         test_a_partitioned_look_up_stops_at_a_truncate_from_before_compaction,
         test_the_state_shows_chosen_partitions_and_the_keys_of_versions,
+        test_a_worker_that_misses_an_import_does_not_decode_with_the_old_schema,
     ]
     with Node() as node:
         run_tests(tests, node)

@@ -147,9 +147,9 @@ impl Registry {
             }
             if self.append(end.offset, &change.records, deadline).await? {
                 // The records are stored. If this fails, only `state` lacks them until the next request.
-                drop(self.catch_up(deadline).await);
+                let after = self.catch_up(deadline).await;
                 drop(writer);
-                if self.state().reuses != reuses {
+                if !after.is_ok_and(|after| after.state.reuses == reuses) {
                     sleep(REUSE_WAIT).await;
                 }
                 return Ok(change.answer);

@@ -128,6 +128,10 @@ impl SchemaSource for TopicSchemas {
         self.registry.state().changes()
     }
 
+    fn delays_reuse(&self) -> bool {
+        true
+    }
+
     fn is_restricted(&self) -> bool {
         self.place == Place::Broker { has_authorizer: true }
     }

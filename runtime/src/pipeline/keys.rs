@@ -28,6 +28,7 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
     keys.guards_old_totals = stage.checks_inserts() && feeds_old_totals(spec, stage, &mut BTreeSet::new());
     keys.is_planned = spec.plan.is_some();
     keys.fuses = keys.is_planned && spec.optimize.fuse;
+    keys.needs_confirmed_schemas = !stage.reading.rules.is_legacy();
     keys.commit_interval = commit_interval(spec, stage);
     keys.numbering = numbering_of(spec, stage);
     for (used, deletes) in stage.plugins.iter().zip(&mut keys.deletes) {

@@ -29,6 +29,8 @@ pub struct Capabilities {
     /// The pipeline of the instance, and the consumer group of its stage. Both are empty in a trial.
     pub(crate) pipeline: String,
     pub(crate) group: String,
+    /// True if it may use a schema only while the registry confirms it. The legacy rules let it go on.
+    pub(crate) needs_confirmed_schemas: bool,
 }
 
 impl Capabilities {
@@ -46,6 +48,7 @@ impl Capabilities {
             view: None,
             pipeline: String::new(),
             group: String::new(),
+            needs_confirmed_schemas: false,
         }
     }
 }

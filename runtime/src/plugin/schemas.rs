@@ -51,6 +51,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL_FACTOR: u32 = 50;
 /// The longest wait for a schema that is known already.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(2);
+/// The time for which a catch-up confirms the schemas of a registry that [delays](crate::schemas::SchemaSource::delays_reuse)
+/// the reuse of an id. It must be shorter than that delay.
+const CONFIRMED_FOR: Duration = Duration::from_secs(2);
 
 /// The part of an instance that reads schemas.
 pub(crate) struct InstanceSchemas {
@@ -66,6 +69,8 @@ pub(crate) struct InstanceSchemas {
     /// The last revision of the registry that has confirmed them.
     revision: u64,
     next_check: Duration,
+    /// True if that revision lacks one of them. The registry may forget a deleted id, and then reuse it without a delay.
+    has_deleted: bool,
 }
 
 /// The work on a batch, or on the records of a poll.
@@ -94,6 +99,7 @@ impl InstanceSchemas {
             read: HashMap::new(),
             revision: 0,
             next_check: Duration::ZERO,
+            has_deleted: false,
         }
     }
 
@@ -122,13 +128,20 @@ pub(crate) fn add_to_linker(linker: &mut Linker<StoreData>) -> Result<()> {
 }
 
 impl HostState {
-    /// True if the plugin has read a schema whose id an import has since given to another one.
+    /// True if the plugin must restart, because an import may have given the id of a schema that it has read to another one.
     pub(crate) async fn has_replaced_schema(&mut self) -> bool {
-        let registry = &self.capabilities.environment.schemas;
-        let own = &mut self.schemas;
-        if own.read.is_empty() {
+        if self.schemas.read.is_empty() {
             return false;
         }
+        if self.confirms_schemas() {
+            // The next instance has no schemas, and so waits for the registry.
+            return !matches!(
+                tokio::time::timeout(CHECK_TIME_MAX, self.are_schemas_current()).await,
+                Ok(Ok(true))
+            );
+        }
+        let registry = &self.capabilities.environment.schemas;
+        let own = &mut self.schemas;
         let now = Moment { time: own.clock.monotonic(), revision: registry.source.revision() };
         if now.revision == own.revision && now.time < own.next_check {
             return false;
@@ -162,6 +175,35 @@ impl HostState {
         is_replaced
     }
 
+    /// True if no record can meet an outdated schema. Another registry reuses an id at once, so no check could promise that.
+    fn confirms_schemas(&self) -> bool {
+        self.capabilities.needs_confirmed_schemas
+            && self.capabilities.environment.schemas.source.delays_reuse()
+    }
+
+    /// True if the schemas that the plugin has read hold for all records that were written before this call.
+    async fn are_schemas_current(&mut self) -> Result<bool, Unavailable> {
+        let (registry, own) = (&self.capabilities.environment.schemas, &mut self.schemas);
+        let age_max = if own.has_deleted { Duration::ZERO } else { CONFIRMED_FOR };
+        registry.confirm(own.clock.monotonic(), age_max).await?;
+        let revision = registry.source.revision();
+        if revision == own.revision {
+            return Ok(true);
+        }
+        let mut has_deleted = false;
+        for (id, hash) in &own.read {
+            match registry.source.schema(SchemaKey::Id(*id)).await? {
+                Some(schema) if own.read.hasher().hash_one((&schema.text, &schema.references)) != *hash => {
+                    return Ok(false);
+                }
+                Some(_) => {}
+                None => has_deleted = true,
+            }
+        }
+        (own.revision, own.has_deleted) = (revision, has_deleted);
+        Ok(true)
+    }
+
     /// Returns an answer of the cache that is `enough`, or else the answer of the registry.
     async fn answer(
         &mut self,
@@ -171,6 +213,7 @@ impl HostState {
         if self.limiter.is_starting() {
             return Err(Error::Unavailable("schemas can't be read in `init`".to_owned()));
         }
+        let confirms = self.confirms_schemas();
         let (registry, own) = (&self.capabilities.environment.schemas, &mut self.schemas);
         let time = own.clock.monotonic();
         own.call.take_if(|call| call.ends.is_some_and(|ends| ends < time));
@@ -183,6 +226,7 @@ impl HostState {
         let cached = || registry.cache.get(&question, now, own.started).filter(enough);
         let doubtful = match call.answers.get(&question).cloned().or_else(cached) {
             // Only the schemas that plugins have read are kept up to date.
+            Some(Answer::Schema(old)) if confirms && !own.read.contains_key(&old.id) => None,
             Some(Answer::Schema(old))
                 if !own.read.contains_key(&old.id) && !registry.cache.is_recent(&question, now) =>
             {

@@ -153,6 +153,8 @@ pub struct KeyUse {
     pub is_planned: bool,
     /// True if its pipeline lets a stage without state commit in the transaction of the stage before it.
     pub fuses: bool,
+    /// True if its plugins may use a schema only while the registry confirms it.
+    pub needs_confirmed_schemas: bool,
     /// It commits at multiples of this time, unless that is zero or the stage follows another one.
     pub commit_interval: Duration,
     /// A row that one of so many first plugins rejects is deleted.

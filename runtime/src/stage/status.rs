@@ -402,6 +402,7 @@ impl StageShared {
             prefixes: self.prefixes.clone(),
             pipeline: self.spec.pipeline.clone(),
             group: self.spec.group.clone(),
+            needs_confirmed_schemas: self.spec.keys.needs_confirmed_schemas,
             view: (self.spec.position == Position::View).then(|| self.spec.name.as_str().into()),
         };
         let mut config = plugin.instance_config(&self.spec, &self.clock, capabilities);

@@ -153,12 +153,12 @@ impl positions::Host for RunnerState {
 }
 
 impl RunnerState {
-    /// Replaces the instance if it has read a schema whose id now stands for another one.
+    /// Replaces the instance if it has read a schema whose id may now stand for another one.
     pub(super) async fn check_schemas(&mut self) -> Result<(), SessionError> {
         match self.host.has_replaced_schema().await {
-            true => {
-                Err(self.session.replace_instance("an import has given the id of a schema to another one"))
-            }
+            true => Err(self
+                .session
+                .replace_instance("the registry no longer confirms a schema that it has read")),
             false => Ok(()),
         }
     }
