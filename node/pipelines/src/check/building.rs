@@ -73,7 +73,7 @@ impl Checker {
         wanted.extend(change.unfit_states());
         wanted.extend(self.with_earlier_drops(&change).await);
         if is_always {
-            wanted.extend(change.changed_parts());
+            wanted.extend(&change.changed_parts() | &change.moved_parts());
         } else if is_refused {
             wanted.extend(change.changed_states());
         }
@@ -96,6 +96,7 @@ impl Checker {
         let accepts_losses = is_always || !in_place.is_empty();
         let mut problem = match proposed {
             Ok(proposal) if accepts_losses || proposal.status.warnings.is_empty() => return Some(proposal),
+            Err(PipelineError::NothingToBuild(_)) if super::legacy::is_left(&change) => return None,
             Err(error @ PipelineError::NothingToBuild(_)) if is_always => error_of(
                 pipeline,
                 error.to_string(),

@@ -1,10 +1,13 @@
-//! Finds the parts of a file that keep the rules of release 0.4.
+//! Finds the parts of a file that keep the rules of release 0.4, and offers to move them.
 
 use millstream_api::builds::BuildOptions;
-use millstream_runtime::pipeline::PipelineSpec;
+use millstream_runtime::pipeline::{PipelineSpec, Problem};
 
 use super::building::Building;
 use crate::backend::Snapshot;
+use crate::problems::warning_at;
+use crate::proposal::scope::Change;
+use crate::stored::find_spec;
 use crate::stored::history::History;
 use crate::stored::parts::Part;
 use crate::stored::renames::stored_names;
@@ -37,4 +40,21 @@ pub(super) fn legacy_parts(
         }
     };
     parts.into_iter().filter(is_legacy).map(|part| part.name).collect()
+}
+
+/// True if a part leaves the legacy rules. Without a state or rows, it needs no build for that.
+pub(super) fn is_left(change: &Change) -> bool {
+    change.new.parts.iter().any(|part| change.old_part(part).is_some_and(|old| old.rules != part.rules))
+}
+
+/// Returns the warning with which `plan` offers the rebuild that moves the legacy stages of an applied pipeline.
+pub(super) fn offer_rebuild(written: &PipelineSpec, snapshot: &Snapshot, level: i32) -> Option<Problem> {
+    find_spec(snapshot, &written.name).filter(|_| level >= LEVEL)?;
+    let stage = written.stages.iter().find(|part| written.legacy_parts.contains(&part.name))?;
+    let message = format!(
+        "{:?} keeps the rules of the release that has first applied it, which have known faults",
+        stage.name
+    );
+    let remedy = "to move the pipeline to the current rules, apply the unchanged file with --rebuild";
+    Some(warning_at(&written.file, stage.place, message, Some(remedy.to_owned())))
 }

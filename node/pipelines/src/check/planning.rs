@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::building::Building;
 use super::known_topics::{KnownTopics, MissingTopics};
-use super::legacy::legacy_parts;
+use super::legacy::{legacy_parts, offer_rebuild};
 use super::{Checker, FileOptions};
 use crate::backend::{ClusterLevel, Snapshot};
 use crate::checkpoints::require_level;
@@ -99,6 +99,9 @@ impl Checker {
         let shuffles = earlier_shuffles(spec, snapshot);
         let mut planned = make_plan(&written, engine, &plugins, &world, &shuffles, clock, stop);
         let ClusterLevel { current, remedy } = self.node.peers.cluster_level();
+        if preview.is_some() {
+            planned.problems.extend(offer_rebuild(&written, snapshot, current));
+        }
         let split = spec.with_plan(&planned.plan);
         if current >= LEVEL {
             *spec = split?;
@@ -111,31 +114,42 @@ impl Checker {
             }
             return Ok(planned);
         }
-        // The warnings are about a plan that is not used.
-        planned.problems.retain(|problem| problem.severity == Severity::Error);
-        planned.problems.iter_mut().for_each(|problem| problem.severity = Severity::Warning);
-        let (severity, what) =
-            if !spec.kinds.is_empty() || spec.stages.iter().any(|of| of.reading.stated.is_some()) {
-                (Severity::Error, "\"read\" and \"kind\"")
-            } else if spec.optimize.is_stated {
-                (Severity::Error, "the switches of \"optimize\"")
-            } else if spec.level > 1 && split.is_ok_and(|split| needs_new_shuffle(spec, &split)) {
-                (Severity::Error, "the groups of a plugin that release 0.3 does not know")
-            } else if planned.plan.has_tables() {
-                let applied =
-                    others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
-                (
-                    if applied.is_some() { Severity::Error } else { Severity::Warning },
-                    "right results on rows that change",
-                )
-            } else {
-                return Ok(planned);
-            };
-        let message = format!("{what} need cluster level {LEVEL}, and the cluster has level {current}");
-        let remedy = format!("{remedy}; then apply the file again");
-        planned.problems.push(Problem { severity, ..error_of(&spec.name, message, Some(remedy)) });
+        report_unplanned(spec, split.ok(), &others, &mut planned, (current, &remedy));
         Ok(planned)
     }
+}
+
+/// Adds the problems of a file that is applied without its plan, because the cluster's level is too low.
+fn report_unplanned(
+    spec: &PipelineSpec,
+    split: Option<PipelineSpec>,
+    others: &[PipelineSpec],
+    planned: &mut Planned,
+    (current, remedy): (i32, &str),
+) {
+    // The warnings are about a plan that is not used.
+    planned.problems.retain(|problem| problem.severity == Severity::Error);
+    planned.problems.iter_mut().for_each(|problem| problem.severity = Severity::Warning);
+    let (severity, what) =
+        if !spec.kinds.is_empty() || spec.stages.iter().any(|of| of.reading.stated.is_some()) {
+            (Severity::Error, "\"read\" and \"kind\"")
+        } else if spec.optimize.is_stated {
+            (Severity::Error, "the switches of \"optimize\"")
+        } else if spec.level > 1 && split.is_some_and(|split| needs_new_shuffle(spec, &split)) {
+            (Severity::Error, "the groups of a plugin that release 0.3 does not know")
+        } else if planned.plan.has_tables() {
+            let applied =
+                others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
+            (
+                if applied.is_some() { Severity::Error } else { Severity::Warning },
+                "right results on rows that change",
+            )
+        } else {
+            return;
+        };
+    let message = format!("{what} need cluster level {LEVEL}, and the cluster has level {current}");
+    let remedy = format!("{remedy}; then apply the file again");
+    planned.problems.push(Problem { severity, ..error_of(&spec.name, message, Some(remedy)) });
 }
 
 fn check_inserts(spec: &PipelineSpec, level: i32, remedy: &str) -> Result<(), Vec<Problem>> {

@@ -152,6 +152,16 @@ impl Change {
         self.continued().filter(|part| self.is_changed(part)).map(|part| part.name.clone()).collect()
     }
 
+    /// Returns the stages that leave the legacy rules with an unchanged file. Beside an edit, they are not rebuilt for that.
+    pub(crate) fn moved_parts(&self) -> BTreeSet<String> {
+        let is_edited = self.old.spec.text != self.new.spec.text;
+        let is_moved = |part: &&Part| self.old_part(part).is_some_and(|old| old.rules != part.rules);
+        match is_edited {
+            true => BTreeSet::new(),
+            false => self.continued().filter(is_moved).map(|part| part.name.clone()).collect(),
+        }
+    }
+
     /// Returns the changed parts that have a state.
     pub(crate) fn changed_states(&self) -> BTreeSet<String> {
         let found = self.continued().filter(|part| self.is_changed(part) && has_state(&self.new.spec, part));

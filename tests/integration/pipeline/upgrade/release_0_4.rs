@@ -86,6 +86,23 @@ fn the_joins_of_this_release_continue_with_the_stored_state() {
 }
 
 #[test]
+fn plan_offers_the_rebuild_that_moves_a_stored_pipeline_to_the_current_rules() {
+    let bucket = bucket();
+    let node = start(&bucket);
+    let file = text(&fixture("shop.yaml"));
+    let is_offered = || {
+        let plan = succeed(&admin(&node, &["plan", &file, "--json"]));
+        plan.to_string().contains("apply the unchanged file with --rebuild")
+    };
+    succeed(&apply(&node, &fixture("shop.yaml")));
+    assert!(is_offered());
+    succeed(&admin(&node, &["apply", &file, "--rebuild", "--json"]));
+    assert!(!is_offered());
+    joins_continue(&node);
+    assert!(node.stop().status.success());
+}
+
+#[test]
 fn a_stored_pipeline_gets_a_checkpoint_from_which_a_build_has_the_same_results() {
     let bucket = bucket();
     let node = start(&bucket);
