@@ -138,11 +138,11 @@ def test_apply_warns_of_an_order_that_another_pipeline_loses(node: Node, _: Post
         before["topics"][f"{name}.in"] = kept(partitions)
         behind["stages"]["s0"]["from"] = f"{name}.out"
         node.apply(before)
-        for pipeline in behind, before:
-            equal(warns, "lost their order" in node.run("apply", "--json", node.write(pipeline)))
+        for pipeline, expected in (behind, warns), (before, False), (behind, False):
+            equal(expected, "lost their order" in node.run("apply", "--json", node.write(pipeline)))
 
 
-def test_validate_warns_of_equal_timestamps_that_are_taken_as_they_arrive(node: Node, _: Postgres) -> None:
+def check_warnings_of_legacy_stages(node: Node) -> None:
     def warns(pipeline: Row) -> bool:
         return "takes them as they arrive" in node.run("validate", "--json", node.write(pipeline))
 
@@ -178,6 +178,66 @@ def test_validate_warns_of_equal_timestamps_that_are_taken_as_they_arrive(node: 
     pipeline["topics"]["tied.other"] = kept(3)
     pipeline["stages"]["s1"] |= {"from": list(topics.values()), "by": "$key"}
     assert not warns(pipeline)
+
+
+def test_validate_warns_of_equal_timestamps_that_are_taken_as_they_arrive(*_: object) -> None:
+    with Node({"cluster.level.max": "4"}) as node:
+        check_warnings_of_legacy_stages(node)
+
+
+def first_orders(node: Node, pipeline: Row, name: str) -> list[int]:
+    """Sends ten orders of each shop to NAME.in, all with the same time. Returns the ids that the pipeline passes."""
+    node.apply(pipeline)
+    produce(node, f"{name}.in", [(key % 21, {"id": key, "shop": key % 21, "at": 0}) for key in range(210)])
+    node.run("pipeline", "flush", pipeline["pipeline"])
+    return sorted(value["id"] for value in values(node, f"{pipeline['pipeline']}.out"))
+
+
+@not_in_gate
+def test_dedupe_and_throttle_break_ties_by_origin(node: Node, _: Postgres) -> None:
+    away, back = builtin("rekey", by="id"), builtin("rekey", by="shop")
+    each = builtin("dedupe", by="id", within="1h", order="any")
+    first = builtin("dedupe", by="shop", within="1h")
+    three = builtin("throttle", by="shop", limit=3, per="1h", order="any")
+    for name, chains, count in [
+        ("tie-moved", [[away], [first]], 21),
+        ("tie-back", [[away], [back], [builtin("dedupe", within="1h")]], 21),
+        ("tie-any", [[each], [three]], 63),
+        ("tie-twice", [[away], [three], [away], [first]], 21),
+    ]:
+        equal(list(range(count)), first_orders(node, pipeline_of(name, *chains), name))
+    branches = pipeline_of("tie-met", [builtin("jq", program="select(.id % 2 == 0)")], [three])
+    odd = builtin("jq", program="select(.id % 2 == 1)")
+    branches["stages"]["odd"] = branches["stages"]["s0"] | {"plugins": [odd]}
+    equal(list(range(63)), first_orders(node, branches, "tie-met"))
+    with Node() as shelf:
+        own = PluginFiles(shelf, "builtin:rekey", "builtin:dedupe").rewrite(pipeline_of("tie-own", [away], [first]))
+        equal(list(range(21)), first_orders(node, own, "tie-own"))
+
+
+@not_in_gate
+def test_the_last_version_of_its_origin_wins_among_equal_times(node: Node, _: Postgres) -> None:
+    topics = {"price": "priced.1", "order": "priced.orders"}
+    pipeline = pipeline_of("priced", [builtin("rekey", by="id")], [builtin("join", topics=topics, as_of="price")])
+    pipeline["topics"]["priced.orders"] = kept(3)
+    pipeline["stages"]["s1"] |= {"from": list(topics.values()), "by": "shop", "idle": "never"}
+    node.apply(pipeline)
+    produce(node, "priced.orders", [(shop, {"shop": shop, "at": 1}) for shop in range(21)])
+    prices = [(key % 21, {"id": key, "shop": key % 21, "at": 0}) for key in range(210)]
+    found = {key: pair["price"]["id"] for key, pair in last_results(node, pipeline, prices).items()}
+    equal({str(shop): 189 + shop for shop in range(21)}, found)
+
+
+@not_in_gate
+def test_a_pipeline_numbers_the_records_whose_order_another_one_needs(node: Node, _: Postgres) -> None:
+    before = pipeline_of("giver", [builtin("rekey", by="id")])
+    behind = pipeline_of("taker", [builtin("dedupe", by="shop", within="1h")])
+    behind["stages"]["s0"]["from"] = "giver.out"
+    node.apply(before)
+    assert "apply pipeline giver again" in node.run("apply", "--json", node.write(behind))
+    node.apply(before)
+    assert "lost their order" not in node.run("validate", "--json", node.write(behind))
+    equal(list(range(21)), first_orders(node, behind, "giver"))
 
 
 def test_look_ups_wait_for_the_file_of_their_table(node: Node, _: Postgres) -> None:
@@ -219,6 +279,8 @@ def main() -> None:
         test_equal_timestamps_keep_their_order_through_branches_that_meet,
         test_equal_timestamps_keep_their_order_if_a_plugin_removes_headers,
         test_equal_timestamps_keep_their_order_behind_a_join_that_spreads_them,
+        test_dedupe_and_throttle_break_ties_by_origin,
+        test_the_last_version_of_its_origin_wins_among_equal_times,
         test_look_ups_wait_for_the_file_of_their_table,
         test_paths_and_numbers_mean_the_same_in_each_plugin,
     ]
@@ -226,6 +288,7 @@ def main() -> None:
         test_the_header_of_the_order_does_not_change_a_sample,
         test_apply_warns_of_an_order_that_another_pipeline_loses,
         test_validate_warns_of_equal_timestamps_that_are_taken_as_they_arrive,
+        test_a_pipeline_numbers_the_records_whose_order_another_one_needs,
     ]
     # Their own scripts run these on a node.
     borrowed = [

@@ -334,13 +334,14 @@ def pass_first(draft: Draft, plugin: Row, by: list[str], span: str, limit: int) 
     place = f"row_number() OVER (PARTITION BY {key_of(by)}, {span} ORDER BY t, n)"
     draft.select(f"(SELECT *, {place} AS place FROM rows) WHERE place <= {limit}")
     draft.loses_rows()
-    if not draft.has_order(by):
+    has_one_winner = draft.has_order(by) or draft.has_origin_order()
+    if not has_one_winner:
         # Any of the records with the same time may win, so only what they have in common is kept.
         lost = {column: "1" for column in "ghx" if column not in by}
         program = " | ".join(f".{column} = 1" for column in lost)
         draft.add(jq(program if by == ["k"] else f"{program} | emit({{key: (.g | tojson)}})"))
         draft.select(k=key_of(by[:1]), **lost)
-    draft.has_input_records &= draft.has_order(by)
+    draft.has_input_records &= has_one_winner
     draft.has_input_order = draft.has_order(by) and (order == "key" or by == ["k"])
 
 

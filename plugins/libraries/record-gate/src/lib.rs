@@ -3,7 +3,7 @@
 //! The right answer is that of records in the order of their times, but partitions are read in any order.
 //!
 //! - By default, and with a grace, records wait until event time has passed them, and the rule gets them in order.
-//!   Those with equal times keep the order of their arrival.
+//!   Those with equal times have the order of their origin.
 //! - With `grace: none`, the rule gets each record at once, and reports if that has changed the answer. Such a record is counted
 //!   as late.
 //!
@@ -21,7 +21,7 @@ use record_identity::{Identity, Missing, hex, sha256};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-pub use waiting::{Held, Waiting};
+pub use waiting::{Held, Waiting, order_of};
 
 const DROPPED_RECORDS: &str = "dropped_records";
 const LATE_RECORDS: &str = "late_records";

@@ -1,10 +1,11 @@
 //! The records that wait for earlier ones, in the order in which they are judged.
 //!
-//! A key has the record's time and the number of its arrival. A value has a number of copies, and then the parts of the
-//! record. Release 0.3 wrote hashes in the place of the number, and only its entries have several copies.
+//! A key has the record's time, its origin and place if it has them, and the number of its arrival. A value has a number of
+//! copies, and then the parts of the record. Release 0.3 wrote hashes in the place of the number, and only its
+//! entries have several copies.
 
 use millstream_sdk::RecordBuilder;
-use millstream_sdk::description::WAITING_STORE;
+use millstream_sdk::description::{ORDER_HEADER, WAITING_STORE};
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 
@@ -17,6 +18,8 @@ const RECORD_BYTES_MAX: usize = 999_000;
 const OTHER_BYTES: usize = 128;
 
 const NUMBER_DIGITS: usize = 16;
+/// A longer [`ORDER_HEADER`] is cut, as the host does.
+const ORDER_BYTES_MAX: usize = 96;
 
 /// Stands for null in the place of a part's length.
 const NULL: u32 = u32::MAX;
@@ -41,6 +44,11 @@ pub struct Held {
     pub copies: u64,
     /// The group, the value, the key, and the name and the value of each header: each behind its length.
     parts: Vec<u8>,
+}
+
+/// Returns `ORIGIN PLACE`, if earlier stages may have reordered the record.
+pub fn order_of<'a>(record: &Record<'a>) -> Option<&'a [u8]> {
+    record.header(ORDER_HEADER)?.value?.chunks(ORDER_BYTES_MAX).next()
 }
 
 impl Waiting {
@@ -76,6 +84,12 @@ impl Waiting {
         self.numbers.update(LATEST, |latest| latest.unwrap_or(0).max(at.unsigned_abs()))?;
         let mut key = key_at(at, 1 + NUMBER_DIGITS);
         key.push(NUMBERED);
+        if let Some(order) = order_of(record) {
+            // Records without the header come first: they were written before their stage began to add it.
+            key.push(NUMBERED);
+            key.extend(order);
+            key.push(b' ');
+        }
         key.extend(
             (0..NUMBER_DIGITS)
                 .rev()

@@ -4,7 +4,8 @@
 //! so a record of any age gets the right one.
 
 use millstream_sdk::prelude::*;
-use record_gate::{Held, Waiting};
+use millstream_sdk::state::Bytes;
+use record_gate::{Held, Waiting, order_of};
 use table_rows::shuffle::{Change, Envelopes};
 use table_rows::{MadeWith, STEP_BYTES, STEP_ROWS, WORK, changed, check_whole, prefix_of};
 
@@ -22,6 +23,8 @@ pub(crate) struct AsOf {
     envelopes: Envelopes,
     /// By key, the latest first. `None` is a delete.
     versions: State<Option<Json>>,
+    /// By version and origin, the last place of the records that had a number.
+    places: State<Bytes>,
     /// By key, the latest time for which a version was looked up.
     answered: State<i64>,
     timers: Timers,
@@ -35,6 +38,7 @@ impl AsOf {
             waiting: Waiting::open()?,
             envelopes: Envelopes::new()?,
             versions: State::open("versions")?,
+            places: State::open("places")?,
             answered: State::open("answered")?,
             timers: Timers::open()?,
         })
@@ -62,16 +66,30 @@ impl AsOf {
                 let value = value.filter(|_| Change::of(record, &self.envelopes).exists);
                 value.iter().try_for_each(|json| check_whole(json.text()))?;
                 let prefix = prefix_of(key);
-                if self.answered.get(&prefix)? >= Some(at) && !self.plan.takes_late(at)? {
+                let version = version_key(&prefix, at);
+                if self.is_replaced(&version, record)?
+                    || (self.answered.get(&prefix)? >= Some(at) && !self.plan.takes_late(at)?)
+                {
                     return Ok(());
                 }
-                self.versions.put(version_key(&prefix, at), value)
+                self.versions.put(version, value)
             }
             None if !is_main && Change::of(record, &self.envelopes).is_truncate => Err(Error::stop(
                 "`as_of` can't follow a TRUNCATE: filter it out, to keep the versions before it",
             )),
             _ => metrics::counter(IGNORED_RECORDS, 1),
         }
+    }
+
+    /// Notes the place of a version. Returns true if a later record of its origin, with the same time, has overtaken it.
+    fn is_replaced(&mut self, version: &[u8], record: &Record<'_>) -> Result<bool> {
+        let Some(order) = order_of(record) else { return Ok(false) };
+        let (origin, place) = order.split_at(order.iter().position(|byte| *byte == b' ').unwrap_or(0));
+        let key = [version, origin].concat();
+        if self.places.get(&key)?.is_some_and(|last| last.0.as_slice() > place) {
+            return Ok(true);
+        }
+        self.places.put(key, Bytes(place.to_vec())).map(|()| false)
     }
 
     fn release(&mut self, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use millstream_description::{Description, Groups, Growth, Kind};
+use millstream_description::{Description, Groups, Growth, Kind, Waits};
 
 use super::plan::writes;
 use super::spec::{PipelineSpec, StageDefinition};
@@ -11,13 +11,16 @@ use crate::stage::{Numbering, Numbers};
 
 /// The part may be another pipeline's.
 pub fn numbering_of(spec: &PipelineSpec, part: &StageDefinition) -> Numbering {
-    if !spec.stages.iter().any(needs_order) {
+    if !spec.stages.iter().any(needs_order) && ordered_topics(spec).next().is_none() {
         return Numbering::default();
     }
     let ways: Vec<_> = outputs(part).map(|topic| goals(spec, topic)).collect();
     let is_read = ways.iter().any(|goals| !goals.is_empty());
-    let is_numbered =
-        |topic| spec.stages.iter().any(|of| writes(of, topic)) && !goals(spec, topic).is_empty();
+    // Under the current rules, the numbers may also come from another pipeline.
+    let is_numbered = |topic| {
+        (!part.reading.rules.is_legacy() || spec.stages.iter().any(|of| writes(of, topic)))
+            && is_order_needed(spec, topic)
+    };
     let numbers = match passes_records(part) {
         true if forks(spec, part, &ways) => Numbers::Forked,
         true if is_gathered_later(spec, part) => Numbers::Added,
@@ -25,9 +28,9 @@ pub fn numbering_of(spec: &PipelineSpec, part: &StageDefinition) -> Numbering {
         _ if is_read || part.from.iter().any(|(topic, _)| is_numbered(topic)) => Numbers::Removed,
         _ => Numbers::Ignored,
     };
-    let keeping = match part.descriptions().position(|plugin| plugin.needs_order) {
-        None if is_read && passes_records(part) => part.plugins.len(),
-        found => found.unwrap_or(0),
+    let keeping = match is_read && passes_records(part) {
+        true => part.plugins.len(),
+        false => plugin_with_need(part).unwrap_or(0),
     };
     Numbering {
         numbers,
@@ -42,12 +45,13 @@ pub fn bits(flags: impl Iterator<Item = bool>) -> u64 {
 
 /// False for the last stage before the plugin, which writes each group to one partition, and so keeps its order.
 pub(super) fn is_gathered_later(spec: &PipelineSpec, part: &StageDefinition) -> bool {
-    readers(spec, part)
-        .any(|reader| passes_records(reader) && outputs(reader).any(|topic| !goals(spec, topic).is_empty()))
+    let passes_on =
+        |reader| passes_records(reader) && outputs(reader).any(|topic| is_order_needed(spec, topic));
+    ordered_topics(spec).any(|topic| writes(part, topic)) || readers(spec, part).any(passes_on)
 }
 
 /// True if the records of a part's input have several ways to one of these goals.
-fn forks(spec: &PipelineSpec, part: &StageDefinition, ways: &[BTreeSet<&str>]) -> bool {
+fn forks(spec: &PipelineSpec, part: &StageDefinition, ways: &[BTreeSet<Goal<'_>>]) -> bool {
     let mut own = BTreeSet::new();
     let siblings = spec.stages.iter().filter(|of| {
         of.name != part.name && passes_records(of) && part.from.iter().any(|(topic, _)| reads(of, topic))
@@ -77,29 +81,58 @@ pub(super) fn passes_records(part: &StageDefinition) -> bool {
     };
     part.runner.is_none()
         && part.sql.is_none()
-        && !needs_order(part)
+        && !part.descriptions().any(|plugin| plugin.needs_order)
         && part.plugins.iter().all(|used| used.step.index.is_none() || passes(&used.step.description))
 }
 
-fn needs_order(part: &StageDefinition) -> bool {
-    part.descriptions().any(|plugin| plugin.needs_order)
+pub(super) fn needs_order(part: &StageDefinition) -> bool {
+    plugin_with_need(part).is_some()
 }
 
-/// Returns the parts that get the records of a topic, and need their order.
-fn goals<'a>(spec: &'a PipelineSpec, topic: &str) -> BTreeSet<&'a str> {
-    let (mut found, mut seen) = (BTreeSet::new(), BTreeSet::new());
-    let mut open: Vec<_> = spec.stages.iter().filter(|part| reads(part, topic)).collect();
-    while let Some(part) = open.pop() {
-        if needs_order(part) {
-            found.insert(part.name.as_str());
-        } else if passes_records(part) && seen.insert(&part.name) {
-            open.extend(readers(spec, part));
+/// Returns the index of the first plugin that needs the order. One that sorts records by time needs it for equal times.
+fn plugin_with_need(part: &StageDefinition) -> Option<usize> {
+    let numbers_ties = !part.reading.rules.is_legacy() && part.sql.is_none();
+    part.descriptions()
+        .position(|plugin| plugin.needs_order || (numbers_ties && plugin.waits == Waits::ForOrder))
+}
+
+/// Returns the outputs of a pipeline whose order another pipeline needs.
+fn ordered_topics(spec: &PipelineSpec) -> impl Iterator<Item = &String> {
+    spec.plan.iter().flat_map(|plan| plan.ordered_topics())
+}
+
+/// True if the records of a topic reach a plugin that needs their order.
+pub(super) fn is_order_needed(spec: &PipelineSpec, topic: &str) -> bool {
+    !goals(spec, topic).is_empty()
+}
+
+/// A place at which the order of records is needed.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Goal<'a> {
+    Part(&'a str),
+    OtherPipeline,
+}
+
+/// Returns the goals that the records of a topic reach. A plugin that sorts records is one, and also passes them on.
+fn goals<'a>(spec: &'a PipelineSpec, topic: &str) -> BTreeSet<Goal<'a>> {
+    let (mut found, mut seen, mut open) = (BTreeSet::new(), BTreeSet::new(), vec![topic]);
+    while let Some(topic) = open.pop() {
+        if ordered_topics(spec).any(|ordered| ordered == topic) {
+            found.insert(Goal::OtherPipeline);
+        }
+        for part in spec.stages.iter().filter(|part| reads(part, topic)) {
+            if needs_order(part) {
+                found.insert(Goal::Part(&part.name));
+            }
+            if passes_records(part) && seen.insert(&part.name) {
+                open.extend(outputs(part).map(String::as_str));
+            }
         }
     }
     found
 }
 
-fn outputs(part: &StageDefinition) -> impl Iterator<Item = &String> {
+pub(super) fn outputs(part: &StageDefinition) -> impl Iterator<Item = &String> {
     part.to.iter().map(|(topic, _)| topic).chain((part.position == Position::View).then_some(&part.name))
 }
 

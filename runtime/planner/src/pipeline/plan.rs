@@ -90,6 +90,9 @@ struct Facts {
     old_totals: BTreeSet<String>,
     /// The sinks that have run without a plan.
     old_sinks: BTreeSet<String>,
+    /// The outputs whose order of origin another pipeline needs. They need cluster level 5.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    ordered: BTreeSet<String>,
     /// By the names of their stages, which have no descriptions.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     queries: BTreeMap<String, PlannedQuery>,
@@ -305,6 +308,10 @@ impl Plan {
     /// Returns the topics that check stages read for an input of a part. `None` if the input needs no such check.
     pub(crate) fn origins(&self, part: &str, input: &str) -> Option<&BTreeSet<String>> {
         self.parts.get(part)?.origins.get(input)
+    }
+
+    pub(super) fn ordered_topics(&self) -> &BTreeSet<String> {
+        &self.facts.ordered
     }
 
     /// True if a stage continues totals in which release 0.3 has counted rows as events.

@@ -80,6 +80,7 @@ pub fn make_plan(
     }
     facts.on_events.retain(|name| anew[name].is_regrouped && !parts[name].is_regrouped);
     forget_unchecked_origins(&mut facts, &parts);
+    facts.ordered = super::lost_order::ordered_topics(spec, cluster.others);
     let plan = Plan {
         version: VERSION,
         kinds: kinds(spec, &facts, &parts),

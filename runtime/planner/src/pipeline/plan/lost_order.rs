@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use millstream_description::{Description, Waits};
 
-use super::super::order::{is_gathered_later, numbering_of, passes_records, readers, spreads_results};
+use super::super::order::{
+    is_gathered_later, is_order_needed, needs_order, numbering_of, outputs, passes_records, readers,
+    spreads_results,
+};
 use super::super::problem::Problems;
 use super::super::spec::{PipelineSpec, Repartition::Writer, StageDefinition};
 use super::facts::Cluster;
@@ -14,6 +17,14 @@ use crate::stage::Numbers;
 
 const LOST: &str = "records with equal times may have lost their order";
 const UNLESS: &str = "unless each group stays in one partition";
+
+/// Returns the outputs that a pipeline numbers for other pipelines. Those of legacy parts stay as they are.
+pub(super) fn ordered_topics(spec: &PipelineSpec, all: &[PipelineSpec]) -> BTreeSet<String> {
+    let parts = spec.stages.iter().filter(|part| !spec.legacy_parts.contains(&part.name));
+    let is_needed =
+        |topic: &&String| all.iter().any(|other| spec.feeds(other) && is_order_needed(other, topic));
+    parts.flat_map(outputs).filter(is_needed).cloned().collect()
+}
 
 pub(super) fn check_lost_order(
     spec: &PipelineSpec,
@@ -34,7 +45,7 @@ pub(super) fn check_lost_order(
         moves && partitions(to) != Some(1) && (passes_records(part) || spreads_results(part))
     };
     let spreads = |part: &StageDefinition| part.to.iter().any(|(to, _)| spreads_over(part, to));
-    let mut warn = |place, reason: String, remedy| {
+    let mut warn = |place, reason: String, remedy: &str| {
         problems.warning(place, format!("{LOST} {reason}"), Some(format!("{remedy}, {UNLESS}")));
     };
     for part in &spec.stages {
@@ -59,13 +70,20 @@ pub(super) fn check_lost_order(
                 let mut inputs = readers(&spec, writer).flat_map(|reader| &reader.from);
                 let place = inputs.find(|(from, _)| from == topic).map_or(writer.place, |(_, place)| *place);
                 let reason = format!("in {topic}: one pipeline repartitions them, and another needs it");
-                warn(place, reason, "put both stages into one file");
+                let is_replanned = before.name != spec.name && !writer.reading.rules.is_legacy();
+                let remedy = match is_replanned && passes_records(writer) {
+                    true => {
+                        format!("apply pipeline {} again, so that it numbers its next records", before.name)
+                    }
+                    false => "put both stages into one file".to_owned(),
+                };
+                warn(place, reason, &remedy);
             }
         }
     }
 }
 
-/// For a part that sorts records only by time: returns an earlier stage that sends those of a group different ways.
+/// For a legacy part that sorts records only by time: returns an earlier stage that sends those of a group different ways.
 fn spreading_stage<'a>(
     spec: &'a PipelineSpec,
     part: &'a StageDefinition,
@@ -73,7 +91,7 @@ fn spreading_stage<'a>(
 ) -> Option<&'a str> {
     let sorting = part
         .descriptions()
-        .find(|of| of.waits == Waits::ForOrder && !of.needs_order && part.sql.is_none())?;
+        .find(|of| of.waits == Waits::ForOrder && !needs_order(part) && part.sql.is_none())?;
     let shuffle = spec.stages.iter().find(|of| of.repartitions_for(part));
     let mut seen = BTreeSet::from_iter(shuffle.unwrap_or(part).from.iter().map(|(topic, _)| topic));
     seen.retain(|topic| sorting.versions_of.as_ref().is_none_or(|versions| versions == *topic));
