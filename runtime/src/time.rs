@@ -11,6 +11,8 @@
 //! Topics get no hidden records and no headers, and a stage commits nothing for the sake of those behind it.
 
 mod flow;
+mod lows;
+mod missing_clocks;
 mod note;
 mod origin_clock;
 mod tracker;

@@ -76,7 +76,7 @@ def check_late_record(node: Node, name: str, partitions: int, entry: str, reason
 
 
 def test_a_late_record_stops_a_stage_that_lacks_its_clock(node: Node) -> None:
-    check_late_record(node, "mixed", 2, "in", "have mixed the producers", time="t")
+    check_late_record(node, "mixed", 2, "in", "have mixed the producers", time="t", idle="1s")
     check_late_record(node, "direct", 1, "mid", "producers write direct.mid")
     check_late_record(node, "shuffled", 1, "mid", "producers write shuffled.mid", by="$key")
 

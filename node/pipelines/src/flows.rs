@@ -5,6 +5,7 @@ mod checking;
 mod faults;
 mod loading;
 mod outdated;
+mod producers;
 mod watch;
 
 use std::sync::Arc;
@@ -196,6 +197,13 @@ impl Flows for NodeFlows {
             let read = tokio::time::timeout(READ_TIME_MAX, self.readings(flow)).await;
             let read = read.map_err(|_| "a broker does not answer".to_owned())?;
             read.map_err(|error| error.to_port_error().to_string())
+        })
+    }
+
+    fn with_foreign_transactions<'a>(&'a self, topics: &'a [Arc<str>]) -> BoxFuture<'a, Option<Arc<str>>> {
+        self.with_node_runtime(async move {
+            // Not every service that speaks Kafka's protocol has these requests, and no stage may fail for that.
+            tokio::time::timeout(READ_TIME_MAX, self.find_foreign_transactions(topics)).await.ok()?.ok()?
         })
     }
 

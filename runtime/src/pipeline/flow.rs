@@ -132,6 +132,7 @@ fn add(
         wait_ms: sum(|plugin| plugin.wait_ms.unwrap_or(plugin.delay_ms)),
         is_paused: false,
         is_transactional: stage.delivery == Delivery::ExactlyOnce,
+        awaits_producers: !stage.reading.rules.is_legacy(),
     });
     added.insert(at, Some(flow.stages.len() - 1));
     added[&at]

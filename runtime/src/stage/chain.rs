@@ -277,16 +277,16 @@ impl Chain {
     }
 
     /// Returns the plugin that has counted late records in the last batch, unless it has rejected them or its configuration has
-    /// `late`. A plugin without a description need not have that setting.
-    pub(super) fn loses_late_records(&self) -> Option<usize> {
+    /// `late`. The flag is true if it has a description.
+    pub(super) fn loses_late_records(&self) -> Option<(usize, bool)> {
         let (index, _) = self.states.as_ref()?;
         let Link { plugin, config, .. } = &self.links[*index];
         let rejected = self.rejected.iter().filter(|of| of.is_late()).count();
         let is_stated = || {
             serde_json::from_str::<serde_json::Value>(&config.config).is_ok_and(|of| !of["late"].is_null())
         };
-        (self.changes.as_ref()?.late > rejected as u64 && plugin.has_description() && !is_stated())
-            .then_some(*index)
+        (self.changes.as_ref()?.late > rejected as u64 && !is_stated())
+            .then(|| (*index, plugin.has_description()))
     }
 
     /// True if a rejected record of the last batch has passed a plugin that keeps a state of groups.

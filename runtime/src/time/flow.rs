@@ -14,6 +14,13 @@ pub struct Flow {
     pub stages: Vec<FlowStage>,
 }
 
+impl Flow {
+    /// True if the event time of the last stage waits for producers whose clocks are unknown.
+    pub(crate) fn awaits_producers(&self) -> bool {
+        self.stages.last().is_some_and(|stage| stage.awaits_producers)
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FlowStage {
     pub pipeline: String,
@@ -28,6 +35,8 @@ pub struct FlowStage {
     pub is_paused: bool,
     /// True if each batch that it writes is part of a transaction.
     pub is_transactional: bool,
+    /// True if it provides for producers whose clocks are unknown. Stages with the legacy rules only stop at their late records.
+    pub awaits_producers: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,6 +90,12 @@ pub trait Flows: Send + Sync + 'static {
     fn flow(&self, pipeline: &str, stage: &str) -> Option<Flow>;
 
     fn read<'a>(&'a self, flow: &'a Flow) -> BoxFuture<'a, Result<Readings, String>>;
+
+    /// Returns one of these topics that has records of a transactional producer which is no part of a pipeline. None, too, if
+    /// the cluster does not tell.
+    fn with_foreign_transactions<'a>(&'a self, _topics: &'a [Arc<str>]) -> BoxFuture<'a, Option<Arc<str>>> {
+        Box::pin(async { None })
+    }
 
     /// Describes a fault of the cluster that may still delay the records of producers. Event time stands still meanwhile.
     fn fault(&self, _flow: &Flow) -> Option<String> {

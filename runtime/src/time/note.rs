@@ -3,6 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::lows::Lows;
+
 /// The times that a partition's clock is made of.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -44,6 +46,12 @@ pub struct TimeNote {
     /// True if the partition has had a batch outside of transactions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) plain: bool,
+    /// True if a stage writes the partition, and it has had a batch without a producer id. No stage writes those.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) anonymous: bool,
+    /// Only of records whose producers' clocks may be unknown.
+    #[serde(skip_serializing_if = "Lows::is_empty")]
+    pub(crate) lows: Lows,
     /// True if each time that a plugin has reported was its record's timestamp, so that the clocks upstream hold for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) agrees: Option<bool>,

@@ -29,6 +29,7 @@ impl Row {
             wait_ms: 0,
             is_paused: false,
             is_transactional: true,
+            awaits_producers: false,
         };
         let flow = Flow { stages: timings.iter().enumerate().map(stage).collect() };
         let readings = vec![vec![vec![Reading::default(); 2]]; timings.len()];

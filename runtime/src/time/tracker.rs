@@ -6,12 +6,19 @@
 //!
 //! A stage that sets timestamps on records of other stages knows no origins of them. Its own partitions stand in for these, and
 //! the cut also waits for everything that the origins had at that moment.
+//!
+//! If a partition has records of producers with different clocks, its own clock is that of the fastest one. There, the cut's time
+//! falls to the partition's [lows](super::lows).
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::flow::{Flow, FlowInput, Reading, Readings, Timing};
-use super::note::{Basis, TimeNote};
+use super::flow::{Flow, Flows, Reading, Readings, Timing};
+use super::missing_clocks::{
+    Arrivals, Cause, Evidence, MissingClock, Place, missing_clocks, notes, shared_since,
+};
+use super::note::Basis;
 use super::{StageTime, retry_time};
 
 /// Cuts that wait at a time. In a longer backlog, every second one is dropped.
@@ -27,9 +34,6 @@ pub(crate) struct Now {
     pub(crate) monotonic: Duration,
     pub(crate) wall_ms: i64,
 }
-
-/// The indexes of a stage, of its input, and the partition.
-type Place = (usize, usize, usize);
 
 /// See the module's documentation.
 #[derive(Default)]
@@ -51,6 +55,7 @@ pub(crate) struct Tracker {
     own_ends: i64,
     /// True if these have grown while all stages upstream were idle: producers write to them, too.
     has_producers: bool,
+    arrivals: Arrivals,
     cuts: VecDeque<Cut>,
     /// The time of the last cut that has passed all stages.
     pub(crate) time: Option<i64>,
@@ -73,6 +78,8 @@ struct Cut {
     clocks: i64,
     time: i64,
     made: Duration,
+    /// Each origin that was not idle had got a record since this time of the node.
+    sent_since_ms: Option<i64>,
     stage: usize,
     /// The ends that the stage has to reach, by input and partition. None until the cut has arrived there.
     ends: Option<Vec<Vec<i64>>>,
@@ -151,6 +158,7 @@ impl Tracker {
             };
             if self.roles != roles || layout(&self.flow) != layout(flow) {
                 self.cuts.clear();
+                self.arrivals = Arrivals::default();
             }
             self.quiet.clear();
             (self.flow, self.roles) = (flow.clone(), roles);
@@ -184,10 +192,11 @@ impl Tracker {
         let lets_pass = settings.waits_only_for_order && slowest.is_none();
         let own = readings.last().zip(flow.stages.last()).filter(|_| lets_pass);
         let time = time.max(own.and_then(|(own, stage)| end_of_waits(own, time, stage.wait_ms, idle, now)));
+        let sent_since_ms = self.note_arrivals(idle, now);
         if let Some(time) = time.filter(|time| self.cuts.back().is_none_or(|cut| cut.clocks < *time)) {
-            self.add(Cut { clocks: time, time, made: now.monotonic, stage: 0, ends: None });
+            self.add(Cut { clocks: time, time, made: now.monotonic, sent_since_ms, stage: 0, ends: None });
         }
-        self.pass(readings);
+        self.pass(readings, shared_since(now.wall_ms, idle));
         self.held_by = self.holder(slowest, readings, now.monotonic);
     }
 
@@ -205,6 +214,16 @@ impl Tracker {
                 }
             }
         }
+    }
+
+    /// Returns the time since which each partition that only producers write has got a record, unless it is idle.
+    fn note_arrivals(&mut self, idle: Duration, now: Now) -> Option<i64> {
+        let is_origin = |(stage, input, _): Place| self.flow.stages[stage].inputs[input].writers.is_empty();
+        let origins = self.quiet.iter().filter(|(place, _)| is_origin(**place));
+        let origins: Vec<_> = origins
+            .map(|(place, (end, since))| (*place, *end, now.monotonic.saturating_sub(*since) >= idle))
+            .collect();
+        self.arrivals.read(&origins, idle, now.wall_ms)
     }
 
     /// Returns the time of these partitions. `set` is their index in `were_idle`.
@@ -261,8 +280,12 @@ impl Tracker {
     }
 
     /// Moves each cut as far as the stages have come.
-    fn pass(&mut self, readings: &Readings) {
+    fn pass(&mut self, readings: &Readings, shared_since_ms: i64) {
         let Self { flow, roles, cuts, time, .. } = self;
+        let missing = match flow.awaits_producers() {
+            true => missing_clocks(flow, readings, timings(roles), Evidence::Expected),
+            false => Vec::new(),
+        };
         let mut passed = None;
         cuts.retain_mut(|cut| {
             while let Some(stage) = flow.stages.get(cut.stage) {
@@ -277,6 +300,14 @@ impl Tracker {
                 });
                 if cut.waits_for(readings).is_some() {
                     return true;
+                }
+                for MissingClock { input, cause, .. } in missing.iter().filter(|of| of.stage == cut.stage) {
+                    let since_ms = match cause {
+                        Cause::Mixed => cut.sent_since_ms,
+                        Cause::Shared => Some(shared_since_ms),
+                    };
+                    let lows = notes(&inputs[*input..=*input]).filter_map(|note| note.lows.since(since_ms?));
+                    cut.time = lows.fold(cut.time, i64::min);
                 }
                 if role.counts && cut.stage + 1 < flow.stages.len() {
                     // Its timers can still write outputs.
@@ -335,8 +366,8 @@ fn end_of_waits(
     Some(if wait_ms > 0 { end.min(idle_since) } else { end })
 }
 
-fn notes(inputs: &[Vec<Reading>]) -> impl Iterator<Item = &TimeNote> {
-    inputs.iter().flatten().filter_map(|reading| reading.note.as_ref())
+fn timings(roles: &[Role]) -> impl Iterator<Item = Option<Timing>> {
+    roles.iter().map(|role| role.counts.then_some(role.timing))
 }
 
 /// Returns the role of each stage, going upstream from the last one.
@@ -364,30 +395,14 @@ fn roles(flow: &Flow, readings: &Readings) -> Vec<Role> {
 
 /// Returns the cause and the remedy if the event time lacks the clock of some producers. Their records can then be late
 /// although they are in order.
-pub(crate) fn missing_clock(flow: &Flow, readings: &Readings) -> Option<String> {
-    // For each stage, true if a partition of its outputs can have records of several origins.
-    let mut mixes: Vec<bool> = Vec::new();
-    for ((stage, inputs), role) in flow.stages.iter().zip(readings).zip(roles(flow, readings)) {
-        let is_mixed =
-            |input: &FlowInput| input.writers.len() > 1 || input.writers.iter().any(|at| mixes[*at]);
-        for (input, partitions) in stage.inputs.iter().zip(inputs).filter(|_| role.counts) {
-            let FlowInput { topic, writers, has_source } = input;
-            if role.timing == Timing::Sets && is_mixed(input) {
-                return Some(format!(
-                    "its time is read from {topic}, in which stages have mixed the producers' partitions: move \"time\" to the \
-                     first stage"
-                ));
-            }
-            let has_producers = writers.iter().all(|at| flow.stages[*at].is_transactional)
-                && notes(std::slice::from_ref(partitions)).any(|note| note.plain);
-            if !writers.is_empty() && (*has_source || has_producers) {
-                return Some(format!(
-                    "both a stage and producers write {topic}: give the producers a topic of their own, add it to \"from\""
-                ));
-            }
-        }
-        let merges = notes(inputs).count() > 1 && (inputs.len() > 1 || notes(inputs).any(|note| note.moves));
-        mixes.push(merges || stage.inputs.iter().any(is_mixed));
+pub(crate) async fn missing_clock(flows: &dyn Flows, flow: &Flow, readings: &Readings) -> Option<String> {
+    let roles = roles(flow, readings);
+    if let Some(first) = missing_clocks(flow, readings, timings(&roles), Evidence::Seen).first() {
+        return Some(first.cause.explain(&flow.stages[first.stage].inputs[first.input].topic));
     }
-    None
+    // A transactional batch does not show who has written it, but the cluster knows.
+    let counting = flow.stages.iter().zip(&roles).filter(|(_, role)| role.counts && flow.awaits_producers());
+    let written = counting.flat_map(|(stage, _)| &stage.inputs).filter(|input| !input.writers.is_empty());
+    let topics: Vec<_> = written.map(|input| Arc::clone(&input.topic)).collect();
+    Some(Cause::Shared.explain(&flows.with_foreign_transactions(&topics).await?))
 }

@@ -32,8 +32,10 @@ impl MemoryFlows {
         let flow =
             |name: &String| Some((name.clone(), flow_to(std::slice::from_ref(spec), &spec.name, name)?));
         let mut flows: BTreeMap<_, _> = spec.stages.iter().filter_map(|stage| flow(&stage.name)).gather();
-        // Topics in memory have no transactions.
-        flows.values_mut().flat_map(|flow| &mut flow.stages).for_each(|stage| stage.is_transactional = false);
+        // Topics in memory have no transactions, and no producer sends between two steps.
+        for stage in flows.values_mut().flat_map(|flow| &mut flow.stages) {
+            (stage.is_transactional, stage.awaits_producers) = (false, false);
+        }
         Self { cluster, flows, requests: Mutex::default() }
     }
 

@@ -64,9 +64,7 @@ impl BatchProcessor {
                 {
                     break;
                 }
-                if !batch.is_transactional() {
-                    self.note_plain_batch();
-                }
+                self.note_producer(batch);
                 parts.push(part);
             }
             taken = (taken.0 + batch.size_in_bytes(), batch.next_offset());

@@ -4,26 +4,57 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millstream_port::TopicPartition;
+use millstream_record::RecordBatch;
 
 use super::processor::{BatchProcessor, Halt};
 use crate::batch::InputBatch;
 use crate::plugin::PluginError;
 use crate::stage::REPARTITION_PREFIX;
 use crate::state::{PartitionState, StateChanges, TimerClock, timers_of};
-use crate::time::{Basis, OriginClock, TimeNote, Timing, missing_clock};
+use crate::time::{Basis, Flow, FlowInput, OriginClock, TimeNote, Timing, missing_clock};
+
+/// Other pipelines may begin to write an input at any time, so its writers are looked up again after this time.
+const WRITERS_AGE_MS_MAX: u64 = 1000;
 
 /// The clock of each partition of a worker.
 #[derive(Default)]
-pub(super) struct Clocks(BTreeMap<TopicPartition, PartitionClock>);
+pub(super) struct Clocks {
+    partitions: BTreeMap<TopicPartition, PartitionClock>,
+    /// The inputs that stages write, if this stage provides for producers whose clocks are unknown.
+    writers: BTreeMap<Arc<str>, Writers>,
+    writers_read_ms: i64,
+}
+
+#[derive(Clone, Copy)]
+struct Writers {
+    are_transactional: bool,
+    has_source: bool,
+}
 
 #[derive(Default)]
 struct PartitionClock {
     clock: OriginClock,
     /// True if a plugin gives records other timestamps than they come with.
     follows_outputs: bool,
+    /// The end of the last batch that a producer has written beside a stage.
+    foreign_end: i64,
     /// The next note, without the clock and the timer.
     note: TimeNote,
     committed: TimeNote,
+}
+
+impl PartitionClock {
+    fn observe<T: Iterator<Item = i64>>(
+        &mut self,
+        times: impl Fn() -> T,
+        may_lack_clocks: bool,
+        now_ms: i64,
+    ) {
+        self.clock.observe(times(), now_ms);
+        if may_lack_clocks {
+            self.note.lows.observe(times(), now_ms);
+        }
+    }
 }
 
 impl Clocks {
@@ -32,14 +63,20 @@ impl Clocks {
         for (partition, note) in notes {
             let clock = OriginClock::restored(note.clock, note.live, now_ms);
             let follows_outputs = note.basis == Basis::Set && !has_field;
-            self.0
-                .insert(partition, PartitionClock { clock, follows_outputs, committed: note.clone(), note });
+            let committed = note.clone();
+            self.partitions.insert(
+                partition,
+                PartitionClock { clock, follows_outputs, foreign_end: 0, note, committed },
+            );
         }
     }
 
     /// Returns the next notes of the partitions with this number.
     pub(super) fn notes(&mut self, number: i32) -> impl Iterator<Item = &mut TimeNote> {
-        self.0.iter_mut().filter(move |(of, _)| of.partition == number).map(|(_, clock)| &mut clock.note)
+        self.partitions
+            .iter_mut()
+            .filter(move |(of, _)| of.partition == number)
+            .map(|(_, clock)| &mut clock.note)
     }
 }
 
@@ -61,7 +98,9 @@ impl BatchProcessor {
                 note.latest = note.latest.max(stamps.passed().max().filter(|_| timers.is_none()));
             }
         }
-        let Some(of) = self.clocks.0.get_mut(&self.reading).filter(|_| timers.is_none()) else { return };
+        let Some(of) = self.clocks.partitions.get_mut(&self.reading).filter(|_| timers.is_none()) else {
+            return;
+        };
         // One output of a query can stand for many records, so its timestamp says nothing about them.
         of.follows_outputs =
             self.shared.spec.keys.piece.is_none() && (of.follows_outputs || stamps.are_moved());
@@ -73,42 +112,75 @@ impl BatchProcessor {
         let agrees = of.note.agrees.into_iter().chain(stamps.ticks_agree).min();
         of.note.agrees = agrees.filter(|_| self.shared.spec.time.field.is_none());
         // Records that a plugin drops advance the partition's clock, too.
+        let may_lack_clocks = self.clocks.writers.get(&self.reading.topic).is_some_and(|writers| {
+            of.note.basis == Basis::Set || writers.has_source || input.base_offset < of.foreign_end
+        });
         match of.follows_outputs {
-            _ if self.shared.spec.keys.ticks != 0 => of.clock.observe(stamps.ticks(), now_ms),
-            true => of.clock.observe(stamps.passed(), now_ms),
-            false => of.clock.observe(stamps.entered(), now_ms),
+            _ if self.shared.spec.keys.ticks != 0 => of.observe(|| stamps.ticks(), may_lack_clocks, now_ms),
+            true => of.observe(|| stamps.passed(), may_lack_clocks, now_ms),
+            false => of.observe(|| stamps.entered(), may_lack_clocks, now_ms),
         }
     }
 
     /// Returns the metadata of a partition's offset: the versions of the plugins, and the note.
     pub(super) fn metadata(&mut self, partition: &TopicPartition) -> Arc<str> {
         let (note, versions) = (self.note(partition), &self.chains.of(partition.partition).versions);
-        let (Some(note), Some(of)) = (note, self.clocks.0.get_mut(partition)) else {
+        let (Some(note), Some(of)) = (note, self.clocks.partitions.get_mut(partition)) else {
             return Arc::clone(versions);
         };
         of.committed = note;
         of.committed.after(versions).into()
     }
 
-    /// Notes that the batch that is being read is not part of a transaction.
-    pub(super) fn note_plain_batch(&mut self) {
-        if let Some(of) = self.clocks.0.get_mut(&self.reading)
-            && self.shared.spec.keys.is_planned
-        {
-            self.has_all_clocks &= std::mem::replace(&mut of.note.plain, true);
+    /// Notes what a batch of the partition that is being read shows about its producer.
+    pub(super) fn note_producer(&mut self, batch: &RecordBatch<'_>) {
+        if batch.is_transactional() || !self.shared.spec.keys.is_planned {
+            return;
         }
+        let Some(of) = self.clocks.partitions.get_mut(&self.reading) else { return };
+        self.has_all_clocks &= std::mem::replace(&mut of.note.plain, true);
+        let Some(writers) = self.clocks.writers.get(&self.reading.topic) else { return };
+        let is_anonymous = batch.producer_id() < 0;
+        if is_anonymous {
+            self.has_all_clocks &= std::mem::replace(&mut of.note.anonymous, true);
+        }
+        if is_anonymous || writers.are_transactional {
+            of.foreign_end = of.foreign_end.max(batch.next_offset());
+        }
+    }
+
+    /// Looks up the stages that write the inputs, if that is due.
+    pub(super) fn find_writers(&mut self) {
+        let (spec, now_ms) = (&self.shared.spec, self.shared.clock.wall_ms());
+        if now_ms.abs_diff(self.clocks.writers_read_ms) < WRITERS_AGE_MS_MAX {
+            return;
+        }
+        self.clocks.writers_read_ms = now_ms;
+        let flow = self.shared.event_time.as_ref().and_then(|of| of.flows.flow(&spec.pipeline, &spec.name));
+        let stages = flow.filter(Flow::awaits_producers).unwrap_or_default().stages;
+        let inputs = stages.last().into_iter().flat_map(|own| &own.inputs);
+        let writers_of = |input: &FlowInput| {
+            let are_transactional = input.writers.iter().all(|at| stages[*at].is_transactional);
+            (Arc::clone(&input.topic), Writers { are_transactional, has_source: input.has_source })
+        };
+        self.clocks.writers = inputs.filter(|input| !input.writers.is_empty()).map(writers_of).collect();
     }
 
     /// Stops at a late record of the batch that was just mapped, if the pipeline may be the cause and nobody has chosen its fate.
     pub(super) async fn check_late(&mut self, input: &InputBatch) -> Result<(), Halt> {
         let spec = &self.shared.spec;
-        let Some(plugin) = self.chains.of(input.partition).loses_late_records() else { return Ok(()) };
+        let Some((plugin, has_description)) = self.chains.of(input.partition).loses_late_records() else {
+            return Ok(());
+        };
         let Some(event_time) =
             self.shared.event_time.as_ref().filter(|_| spec.keys.is_planned && !self.has_all_clocks)
         else {
             return Ok(());
         };
         let Some(flow) = event_time.flows.flow(&spec.pipeline, &spec.name) else { return Ok(()) };
+        if !has_description && !flow.awaits_producers() {
+            return Ok(());
+        }
         let mut inputs = flow.stages.iter().flat_map(|stage| &stage.inputs);
         let keeps_time = flow.stages.last().is_some_and(|own| own.timing == Timing::Keeps);
         if inputs
@@ -123,7 +195,7 @@ impl BatchProcessor {
                         .or(reading.note.take());
                 }
             }
-            if let Some(cause) = missing_clock(&flow, &readings) {
+            if let Some(cause) = missing_clock(&*event_time.flows, &flow, &readings).await {
                 let reason = format!(
                     "a record is late, perhaps only because {cause}, and reset the pipeline; or accept late records with \"late\" \
                  in {}",
@@ -137,7 +209,7 @@ impl BatchProcessor {
     }
 
     fn note(&self, partition: &TopicPartition) -> Option<TimeNote> {
-        let PartitionClock { clock, note, .. } = self.clocks.0.get(partition)?;
+        let PartitionClock { clock, note, .. } = self.clocks.partitions.get(partition)?;
         let has_timers = self.chains.of(partition.partition).has_timers();
         let timer = self
             .state_of(partition.partition)
@@ -150,7 +222,7 @@ impl BatchProcessor {
     pub(super) fn renew_notes(&mut self, state: &Arc<PartitionState>) {
         let is_outdated = |(topic, _): (Arc<str>, i64)| {
             let partition = TopicPartition { topic, partition: state.partition() };
-            let notes = self.note(&partition).zip(self.clocks.0.get(&partition));
+            let notes = self.note(&partition).zip(self.clocks.partitions.get(&partition));
             notes.is_some_and(|(now, of)| {
                 (now.timer, now.flushed) != (of.committed.timer, of.committed.flushed)
             })

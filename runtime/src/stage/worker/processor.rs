@@ -214,6 +214,7 @@ impl BatchProcessor {
         self.unit.use_topology(&job.topology);
         self.has_all_clocks = false;
         self.clocks.restore(job.notes.clone(), self.shared.spec.reads_times(), self.shared.clock.wall_ms());
+        self.find_writers();
         // A slow plugin may need minutes for one job.
         job.fetched.iter().for_each(|fetched| self.report_lag(fetched, fetched.position));
         for fetched in &job.fetched {
@@ -295,9 +296,7 @@ impl BatchProcessor {
             }
         };
         let (later_bytes, later_end) = self.join_later(&mut input, fetched, later);
-        if !batch.is_transactional() {
-            self.note_plain_batch();
-        }
+        self.note_producer(batch);
         let first = position.max(input.base_offset);
         if let Some(order) = &self.shared.row_order {
             order.check(&input).await.map_err(|reason| self.input_failure(&reason, first))?;
