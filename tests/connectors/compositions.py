@@ -210,6 +210,10 @@ def test_dedupe_and_throttle_break_ties_by_origin(node: Node, _: Postgres) -> No
     odd = builtin("jq", program="select(.id % 2 == 1)")
     branches["stages"]["odd"] = branches["stages"]["s0"] | {"plugins": [odd]}
     equal(list(range(63)), first_orders(node, branches, "tie-met"))
+    queried = pipeline_of("tie-sql", [away], [], [first])
+    queried["topics"]["tie-sql.1"] = kept(3) | {"columns": "id bigint, shop bigint"}
+    queried["stages"]["s1"] = {"sql": 'SELECT id, shop FROM "tie-sql.1" WHERE id >= 0', "to": "tie-sql.2"}
+    equal(list(range(21)), first_orders(node, queried, "tie-sql"))
     with Node() as shelf:
         own = PluginFiles(shelf, "builtin:rekey", "builtin:dedupe").rewrite(pipeline_of("tie-own", [away], [first]))
         equal(list(range(21)), first_orders(node, own, "tie-own"))

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use millstream_description::{Description, Groups, Growth, Kind, Waits};
 
 use super::plan::writes;
-use super::spec::{PipelineSpec, StageDefinition};
+use super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use crate::stage::Position;
 use crate::stage::{Numbering, Numbers};
 
@@ -32,9 +32,10 @@ pub fn numbering_of(spec: &PipelineSpec, part: &StageDefinition) -> Numbering {
         true => part.plugins.len(),
         false => plugin_with_need(part).unwrap_or(0),
     };
+    let may_remove = |used: &PluginUse| used.step.index.is_some() || part.sql.is_some();
     Numbering {
         numbers,
-        keeping_plugins: bits(part.plugins[..keeping].iter().map(|used| used.step.index.is_some())),
+        keeping_plugins: bits(part.plugins[..keeping].iter().map(may_remove)),
         other_topics: bits(ways.iter().map(BTreeSet::is_empty)),
     }
 }
@@ -80,9 +81,15 @@ pub(super) fn passes_records(part: &StageDefinition) -> bool {
                 && plugin.writes.is_none())
     };
     part.runner.is_none()
-        && part.sql.is_none()
+        && (part.sql.is_none() || maps_events(part))
         && !part.descriptions().any(|plugin| plugin.needs_order)
         && part.plugins.iter().all(|used| used.step.index.is_none() || passes(&used.step.description))
+}
+
+/// True for a query that makes its results of one event each. A legacy one counts them as new records.
+fn maps_events(part: &StageDefinition) -> bool {
+    !part.reading.rules.is_legacy()
+        && part.query().is_some_and(|query| query.pieces.len() == 1 && !query.is_table)
 }
 
 pub(super) fn needs_order(part: &StageDefinition) -> bool {
