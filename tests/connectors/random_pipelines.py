@@ -52,6 +52,14 @@ def pseudonym(text: str | None) -> str | None:
     return hmac.new(SECRET.encode(), text.encode(), "sha256").hexdigest() if text else None
 
 
+def fnv1a(key: bytes) -> int:
+    """Returns Sarama's hash of a key, which is signed, without its sign."""
+    number = 0x811C9DC5
+    for byte in key:
+        number = (number ^ byte) * 0x01000193 % 2**32
+    return min(number, 2**32 - number)
+
+
 def export(node: Node, topic: str) -> list[Row]:
     with EXPORTS:
         return [json.loads(line) for line in node.request("GET", f"topics/{topic}/export").splitlines()]
@@ -86,7 +94,8 @@ class Case:
         keeps_rows = draft.has_envelopes and not draft.has_known_times and not draft.doubts
         self.omits_tombstones = keeps_rows and draft.happens(0.5)
         self.truncates = keeps_rows and "kind" in draft.topics[f"{draft.name}.input"]
-        self.uses_crc32 = draft.happens(0.3)
+        self.hash = draft.chance.choice([None, None, None, None, zlib.crc32, fnv1a])
+        self.grows = draft.inputs["input"] == "table" and not draft.doubts and draft.happens(0.4)
         stages = {f"s{number}": stage for number, stage in enumerate(draft.stages)}
         declared: Row = {}
         pipeline: Row = {"pipeline": draft.name, "topics": draft.topics, "plugins": declared, "stages": stages}
@@ -147,8 +156,8 @@ class Case:
         for key, time, row in changes:
             record = {"key": str(key), "timestamp": PAST + self.turn * TURN_MS + time, "value": row}
             self.log.append((name, row is None, key, record["timestamp"], len(self.log), *map((row or {}).get, "ghx")))
-            if self.uses_crc32:
-                record["partition"] = zlib.crc32(str(key).encode()) % self.draft.topics[topic]["partitions"]
+            if self.hash:
+                record["partition"] = self.hash(str(key).encode()) % self.draft.topics[topic]["partitions"]
             if name == "input" and self.draft.has_envelopes:
                 envelope = {"op": "u" if row else "d", "before": None, "after": row, "source": {"table": name}}
                 records += [record | {"value": envelope}] + ([] if row or self.omits_tombstones else [record])
@@ -164,8 +173,15 @@ class Case:
         self.node.request("POST", f"topics/{self.draft.name}.input/records?format=records", record)
         self.log += [("input", True, key, None, len(self.log) + key, None, None, None) for key in range(KEYS)]
 
+    def add_partitions(self) -> None:
+        for topic in (f"{self.draft.name}.{name}" for name in self.draft.inputs.keys() - {"fixed"}):
+            self.draft.topics[topic]["partitions"] += 2
+            self.node.run("topic", "alter", topic, "--partitions", str(self.draft.topics[topic]["partitions"]))
+
     def change(self) -> None:
         self.turn += 1
+        if self.grows and self.turn == 2:
+            self.add_partitions()
         if self.truncates and self.turn == 2:
             self.truncate()
         for name, kind in self.draft.inputs.items():
@@ -233,12 +249,13 @@ class Case:
     def finish(self) -> None:
         self.compare()
         if not self.outcome and set(self.draft.inputs.values()) == {"table"}:
-            self.has_had_state = self.keys_of_state() > 0
+            self.has_had_state = not self.grows and self.keys_of_state() > 0
             self.turn += 1
             for name in self.draft.inputs:
                 self.send(name, [(key, 0, None) for key in range(KEYS)])
             self.compare()
-            eventually(lambda: self.outcome or self.keys_of_state() == 0, "the state is empty")
+            # The old partition of a moved key never sees its tombstone.
+            eventually(lambda: self.outcome or self.grows or self.keys_of_state() == 0, "the state is empty")
         self.outcome = self.outcome or "exact"
 
 

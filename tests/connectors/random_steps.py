@@ -52,6 +52,7 @@ class Draft:
         self.has_known_times = True
         self.has_input_order = True
         self.has_input_records = True
+        self.may_have_composite_keys = False
         self.stage_has_state = False
         self.output = self.input("input", self.kind)
         self.begin_stage()
@@ -270,6 +271,7 @@ def aggregate(draft: Draft, by: list[str], **window: Any) -> None:
         starts = f"SELECT *, coalesce(t - lag(t) OVER {order} >= 150, 0) AS is_start FROM rows"
         draft.select(f"({starts})", t=f"sum(is_start) OVER {order}")
     group = [*by, "t"] if window else by
+    draft.may_have_composite_keys |= len(by) > 1
     one = f"(SELECT x FROM rows other WHERE x NOT NULL AND {same(group, 'other', 'rows')} {{}} LIMIT 1)"
     # Each function has its query, and a jq filter that makes an integer of its result.
     functions: list[tuple[Any, str, str]] = [
@@ -370,6 +372,8 @@ def select_pairs(draft: Draft, other: str, condition: str, unmatched: list[str])
 
 def join_tables(draft: Draft) -> None:
     by = draft.chance.choice([{}, {"a": "g"}])
+    if not by and draft.may_have_composite_keys:
+        draft.doubts.append("keys that can never match")
     unmatched = [side for side in ("a" if by else "ab") if draft.happens(0.5)]
     draft.add_join(draft.input("other", "table"), by=by, unmatched=unmatched)
     select_pairs(draft, "other", f"b.k = '' || a.{by.get('a', 'k')}", unmatched)
@@ -400,6 +404,7 @@ def join_totals(draft: Draft) -> None:
         work = {"from": source, "plugins": [builtin("aggregate", by=second, values={"n": "count"})]}
     draft.stages.append(work | {"to": counts})
     draft.add_join(counts)
+    draft.may_have_composite_keys = True
     draft.add(jq(f"{{g: (.a.g | {read}), h: .b.h, x: (.a.x + 100 * .b.n)}}"))
     key = key_of([value if column == "g" else column for column in first])
     draft.select("rows GROUP BY g, h", k=key, x="coalesce(sum(x), 0) + 100 * count(*)")
