@@ -99,6 +99,13 @@ impl TopicRules for NodeHooks {
         })
     }
 
+    fn before_growth<'a>(&'a self, topic: &'a TopicImage, count: i32) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let node = self.node.get().and_then(Weak::upgrade).ok_or(STARTING)?;
+            node.pipelines.before_growth(topic.name.as_str(), count).await
+        })
+    }
+
     /// Results have the timestamps of their data, which may be years old.
     fn retained_from_write(&self, image: &MetadataImage) -> BTreeSet<String> {
         written_topics(&snapshot_of(Arc::new(image.clone())))
@@ -107,6 +114,11 @@ impl TopicRules for NodeHooks {
     fn unread_tombstones(&self, image: &MetadataImage) -> BTreeMap<TopicId, Vec<i64>> {
         let unread = unread_tombstones(&snapshot_of(Arc::new(image.clone())));
         unread.into_iter().map(|(id, offsets)| (TopicId(id), offsets)).collect()
+    }
+
+    fn lasting_tombstones(&self, image: &MetadataImage) -> BTreeMap<TopicId, Vec<i64>> {
+        let lasting = millstream_pipelines::lasting_tombstones(&snapshot_of(Arc::new(image.clone())));
+        lasting.into_iter().map(|(id, offsets)| (TopicId(id), offsets)).collect()
     }
 
     /// A stage that reads its changelog up to an old end continues with old state, and the schema registry would

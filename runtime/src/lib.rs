@@ -34,6 +34,7 @@ mod call_size;
 pub mod clock;
 pub mod engine;
 pub mod environment;
+pub mod growth;
 pub mod http;
 pub mod inline;
 pub mod loader;

@@ -14,6 +14,7 @@ mod idle_grants;
 mod keys;
 mod load;
 mod narrowing;
+mod ordered;
 mod validate;
 mod whole_arrays;
 
@@ -47,6 +48,7 @@ pub use millstream_planner::pipeline::spec::{
 };
 pub use millstream_planner::pipeline::topics::TopicCatalogue;
 pub use millstream_planner::pipeline::yaml::{yaml_error, yaml_options};
+pub use ordered::ordered_rows;
 pub use validate::{Validated, World, validate};
 
 use crate::inline::InlineSpec;

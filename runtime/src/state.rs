@@ -70,7 +70,7 @@ pub use timer::{is_event_timer, is_expiry, wall_timer_at};
 pub(crate) use call::{CallError, DeclaredFormats, StateCall, StateChanges, StoreFormats, check_formats};
 pub(crate) use entry::Entry;
 pub(crate) use inserts::{InsertCheck, Protects};
-pub(crate) use key_check::{KeyCheck, KeysFrom};
+pub(crate) use key_check::{KeyCheck, KeysFrom, shown as shown_key};
 pub(crate) use millstream_planner::stage::check_store;
 pub(crate) use partition::{PartitionState, SentChanges};
 pub(crate) use row_order::RowOrder;

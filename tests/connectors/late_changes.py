@@ -73,13 +73,13 @@ def test_totals_on_captured_events_stop_at_a_dropped_change(node: Node) -> None:
 
 
 @not_in_gate
-def test_a_copy_stops_at_a_row_that_was_overtaken(node: Node) -> None:
+def test_a_copy_below_level_5_stops_at_a_row_that_was_overtaken(_: Node) -> None:
     def write(n: int) -> None:
         produce(node, "o.in", [(key, {"id": key, "n": n}) for key in range(20)])
         for table in ("direct", "staged"):
             eventually(lambda of=table: server.sql(f"SELECT sum(n) FROM {of}", "o") == str(20 * n), table)
 
-    with Postgres() as server:
+    with Postgres() as server, Node({"cluster.level.max": "4"}) as node:
         node.secret("postgres", server.PASSWORD)
         server.sql("CREATE DATABASE o")
         plugins = {"rows": {"file": "builtin:postgres", "grants": server.grants()}}
@@ -253,7 +253,7 @@ def main() -> None:
         test_a_replay_with_a_filter_takes_the_lock_without_a_right_to_the_group,
         test_a_replay_with_a_filter_sends_nothing_without_the_lock,
         test_totals_on_captured_events_stop_at_a_dropped_change,
-        test_a_copy_stops_at_a_row_that_was_overtaken,
+        test_a_copy_below_level_5_stops_at_a_row_that_was_overtaken,
         test_a_partitioned_look_up_stops_at_a_truncate_on_another_broker,
         test_a_partitioned_look_up_stops_at_a_truncate_from_before_compaction,
         test_the_state_shows_chosen_partitions_and_the_keys_of_versions,

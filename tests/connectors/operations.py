@@ -37,8 +37,11 @@ def test_a_reset_stops_once_at_a_delete_without_a_key(node: Node, server: Postgr
         shop.shows("streaming")
 
 
-def test_partitions_are_added_only_when_a_copy_has_caught_up(node: Node, server: Postgres) -> None:
-    with Captured(node, server, f"{ITEMS}; CREATE TABLE copy (LIKE items INCLUDING ALL)") as shop:
+def test_partitions_are_added_only_when_a_copy_has_caught_up(_: Node, server: Postgres) -> None:
+    """Below level 5, nothing keeps the order of moved keys."""
+    tables = f"{ITEMS}; CREATE TABLE copy (LIKE items INCLUDING ALL)"
+    with Node({"cluster.level.max": "4"}) as node, Captured(node, server, tables) as shop:
+        node.secret("postgres", server.PASSWORD)
         topic = shop.topic_of("items")
         pipeline = shop.pipeline("items")
         config = {"connection": server.connection(shop.name), "table": "copy"}

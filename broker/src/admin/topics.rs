@@ -303,6 +303,8 @@ impl Broker {
             preview(&image, &command, topic.id)?;
             return Ok(());
         }
+        let prepared = self.hooks.topics.before_growth(topic, count).await;
+        prepared.map_err(|reason| TopicError::InUse { topic: topic.name.clone(), reason })?;
         self.metadata.propose(command).await?;
         self.reconcile();
         Ok(())

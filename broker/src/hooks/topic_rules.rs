@@ -25,6 +25,11 @@ pub trait TopicRules: Send + Sync + 'static {
         Box::pin(async {})
     }
 
+    /// Runs before a client raises the topic's partitions to `count`. It may take some seconds. An error refuses the change.
+    fn before_growth<'a>(&'a self, _topic: &'a TopicImage, _count: i32) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Returns the topics whose records stay for `retention.ms` after they were written, even with older timestamps.
     fn retained_from_write(&self, _image: &MetadataImage) -> BTreeSet<String> {
         BTreeSet::new()
@@ -33,6 +38,11 @@ pub trait TopicRules: Send + Sync + 'static {
     /// Returns the offsets from which the node's readers still need tombstones, by partition. A partition that is
     /// missing in its topic's list was not read at all.
     fn unread_tombstones(&self, _image: &MetadataImage) -> BTreeMap<TopicId, Vec<i64>> {
+        BTreeMap::new()
+    }
+
+    /// Does the same for tombstones that must never be removed.
+    fn lasting_tombstones(&self, _image: &MetadataImage) -> BTreeMap<TopicId, Vec<i64>> {
         BTreeMap::new()
     }
 

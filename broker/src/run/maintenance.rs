@@ -291,20 +291,23 @@ fn compact_once(broker: &Broker, keys_bytes_max: usize, seals_early: bool) -> bo
     let version = jobs_version();
     let is_free = !broker.metadata.image().is_backing_up();
     let may_compact = || is_free && (jobs_version() == version || !broker.metadata.image().is_backing_up());
+    let lasting = broker.hooks.topics.lasting_tombstones(&broker.metadata.image());
     // The policy is queried just before a log is compacted, so that the upper bound is up to date.
     let policy = |log: &Log, unread: &BTreeMap<TopicId, Vec<i64>>| {
         let id = log.topic_id_partition();
         let (config, partition, segment_bytes) = partitions.get(&id)?;
-        let hold = |offsets: &Vec<i64>| TombstoneHold {
-            from: Offset(offsets.get(id.partition.0.unsigned_abs() as usize).copied().unwrap_or(0)),
-            extra_ms: broker.config.log_cleaner_tombstone_hold_ms,
+        let from = |topics: &BTreeMap<TopicId, Vec<i64>>| {
+            let offsets = topics.get(&id.topic_id)?;
+            Some(Offset(offsets.get(id.partition.0.unsigned_abs() as usize).copied().unwrap_or(0)))
         };
+        let extra_ms = from(&lasting).map_or(broker.config.log_cleaner_tombstone_hold_ms, |_| i64::MAX);
+        let held_from = from(unread).into_iter().chain(from(&lasting)).min();
         Some(CompactionPolicy {
             min_cleanable_dirty_ratio: config.min_cleanable_dirty_ratio,
             min_compaction_lag_ms: config.min_compaction_lag_ms,
             max_compaction_lag_ms: config.max_compaction_lag_ms,
             delete_retention_ms: config.delete_retention_ms,
-            tombstone_hold: unread.get(&id.topic_id).map(hold),
+            tombstone_hold: held_from.map(|from| TombstoneHold { from, extra_ms }),
             segment_bytes: *segment_bytes,
             segment_ms: config.segment_ms,
             retention_ms: Some(config.retention_ms).filter(|&ms| config.cleanup_policy.delete && ms >= 0),

@@ -223,7 +223,7 @@ impl Pipelines {
             let registered_schemas = registered.map_err(|problem| PipelineError::Problems(vec![problem]))?;
             let (snapshot, mut updated_topics) = (state.node.snapshot(), Vec::new());
             for topic in topics.updates() {
-                topic.update(&snapshot, &*state.node.topics).await?;
+                topic.update(&snapshot, &state.node).await?;
                 updated_topics.push(topic.name.clone());
             }
             let created_topics = stage_topics::create_for(&state.node, &after, &continuing).await?;

@@ -17,6 +17,7 @@ use millstream_client::{
     offsets_at, retry,
 };
 use millstream_runtime::clock::SharedClock;
+use millstream_runtime::growth::Cuts;
 use millstream_runtime::pipeline::{PipelineSpec, flow_to};
 use millstream_runtime::stage::TopicPartition;
 use millstream_runtime::time::{Flow, Flows, Reading, Readings, TimeNote};
@@ -31,6 +32,7 @@ use self::faults::Faults;
 use crate::backend::{Documents, Snapshot, Topics};
 use crate::client_ids::PRINCIPAL;
 use crate::offsets::{group_client, partitions_of};
+use crate::stored::cuts::cuts_of;
 use crate::stored::document::{FLUSH, PIPELINE};
 use crate::stored::{applied_specs, pauses_of, unit_of};
 
@@ -209,6 +211,10 @@ impl Flows for NodeFlows {
 
     fn fault(&self, flow: &Flow) -> Option<String> {
         self.fault_of(flow)
+    }
+
+    fn cuts(&self, topic: &str) -> Option<Cuts> {
+        cuts_of(&self.documents.snapshot(), topic)
     }
 
     fn reason_to_stop(&self, pipeline: &str, stage: &str) -> Option<String> {

@@ -128,6 +128,7 @@ pub use self::prefix_limits::{Limits, PrefixLimitsError};
 pub use self::sandbox::{Sandbox, SandboxError, SandboxOutcome, SandboxRecord, SandboxSession};
 pub use self::schema::PluginSchemas;
 pub use self::services::Services;
+pub use self::stage_topics::cuts::lasting_tombstones;
 pub use self::stage_topics::growth::grows_with_input;
 pub use self::stage_topics::processed::check_shuffle_offsets;
 pub use self::stage_topics::{is_node_topic, use_of_topic};

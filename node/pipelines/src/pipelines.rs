@@ -223,7 +223,12 @@ impl Pipelines {
 
     /// Returns a warning for each stage that more partitions of this topic would affect.
     pub fn growth_warnings(&self, topic: &str) -> Vec<String> {
-        growth::warnings(&self.node, topic, None)
+        growth::warnings(&self.node, topic, None, !self.node.connector.is_external())
+    }
+
+    /// Stores what the readers of a topic need to keep the order of its rows, when it gets this many partitions.
+    pub fn before_growth<'a>(&'a self, topic: &'a str, partitions: i32) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(crate::stage_topics::cuts::before_growth(&self.node, topic, partitions))
     }
 
     /// Returns the reason why the topic should not get more partitions now.
@@ -232,7 +237,7 @@ impl Pipelines {
             let part = watch::first_lagging(
                 &self.node.inputs,
                 &self.node.runtime,
-                &growth::ordered_parts(&self.node, topic),
+                &growth::ordered_parts(&self.node, topic, !self.node.connector.is_external()),
             )
             .await?;
             Some(format!(

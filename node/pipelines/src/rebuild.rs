@@ -230,7 +230,7 @@ impl Pipelines {
     pub(crate) async fn wait_for_sinks(&self, topic: &str) -> Result<(), RebuildError> {
         let cluster = self.node.cluster(RESET_CLIENT_ID);
         let snapshot = self.node.snapshot();
-        let ordered = growth::ordered_parts(&self.node, topic);
+        let ordered = growth::ordered_parts(&self.node, topic, false);
         let deadline = Instant::now() + SINKS_TIME_MAX;
         for spec in applied_specs(&snapshot) {
             let held = rebuilding_of(&snapshot, &spec.name).map(|of| of.stages).unwrap_or_default();

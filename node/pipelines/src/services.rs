@@ -73,6 +73,7 @@ impl Services {
         tasks.spawn(stop.clone().run_until_cancelled_owned(watching));
         tasks.spawn(changelogs::keep_trimmable(Arc::clone(node)));
         tasks.spawn(growth::grow_changelogs(Arc::clone(node)));
+        tasks.spawn(crate::stage_topics::cuts::settle(Arc::clone(node)));
         tasks.spawn(input_limits::follow(Arc::clone(node)));
         let trimmer = Trimmer::new(node, &runner.run_state, &pauser.pausing);
         tasks.spawn(stop.clone().run_until_cancelled_owned(trimmer.run()));

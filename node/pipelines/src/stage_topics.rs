@@ -2,6 +2,7 @@
 //! state and their `by`.
 
 pub(crate) mod changelogs;
+pub(crate) mod cuts;
 pub(crate) mod growth;
 pub(crate) mod input_limits;
 pub(crate) mod key_moves;

@@ -4,6 +4,7 @@ pub(crate) mod applied_file;
 pub(crate) mod builds;
 pub(crate) mod caught_up;
 pub(crate) mod checkpoints;
+pub(crate) mod cuts;
 pub(crate) mod document;
 pub(crate) mod earlier;
 pub(crate) mod history;

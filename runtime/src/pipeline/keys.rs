@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use millstream_description::{Groups, Keys, Kind, Takes};
+use millstream_description::{Groups, Keys, Takes};
 
 use super::flow::fills_table;
+use super::ordered::{copied_rows, ordered_rows, shuffles_rows_at};
 use crate::partitioner::fnv1a;
 use crate::stage::{Deletes, KeyUse, PieceUse};
-use crate::state::CopiedRows;
 use millstream_planner::pipeline::order::{bits, numbering_of, readers};
 use millstream_planner::pipeline::spec::{PipelineSpec, PluginUse, Repartition, StageDefinition};
 use millstream_planner::stage::Position;
@@ -41,6 +41,8 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
     keys.spares_changes = bits(stage.plugins.iter().map(|used| used.step.spares_changes));
     keys.feeds_copy = stage.reading.stated.is_none() && feeds_copy(spec, stage, &mut BTreeSet::new());
     keys.copied_rows = copied_rows(spec, stage, &mut BTreeSet::new()).filter(|_| keys.is_planned);
+    keys.ordered_rows = ordered_rows(spec, stage);
+    keys.shuffles_rows_at = shuffles_rows_at(stage);
     keys.deleting_plugins = match stage.reading.is_regrouped {
         true if keys.broadcasts => stage.plugins.len(),
         // The others get the results of the first one.
@@ -127,27 +129,6 @@ fn feeds_copy<'a>(spec: &'a PipelineSpec, part: &'a StageDefinition, seen: &mut 
         && part.piece.is_none()
         && seen.insert(&part.name)
         && readers(spec, part).any(|reader| feeds_copy(spec, reader, seen))
-}
-
-/// Returns the records of a part's input that pass no state, and then replace rows in a sink or in a query.
-fn copied_rows<'a>(
-    spec: &'a PipelineSpec,
-    part: &'a StageDefinition,
-    seen: &mut BTreeSet<&'a str>,
-) -> Option<CopiedRows> {
-    if let Some(piece) = &part.piece {
-        return piece.reads_table().then_some(CopiedRows::All);
-    }
-    let has_state = part.descriptions().any(|plugin| plugin.has_state && plugin.looks_up.is_none());
-    if has_state || !seen.insert(&part.name) {
-        return None;
-    }
-    match (part.reading.stated, part.runner.and(part.descriptions().next()).map(|sink| sink.takes)) {
-        (Some(Kind::Events), _) => None,
-        (Some(_), Some(_)) | (_, Some(Takes::Rows)) => Some(CopiedRows::All),
-        (_, Some(Takes::MarkedRows)) => Some(CopiedRows::Captured),
-        _ => readers(spec, part).filter_map(|reader| copied_rows(spec, reader, seen)).max(),
-    }
 }
 
 #[cfg(test)]

@@ -95,7 +95,7 @@ pub(crate) async fn run_runner(
         }
     };
     let mut port_task = PortTask {
-        factory,
+        factory: shared.ordered_ports(factory),
         stop: stop.clone(),
         request: shared.port_request(task),
         port: None,

@@ -6,6 +6,7 @@ mod deletes;
 mod functions;
 mod narrow;
 mod numbers;
+mod phases;
 mod promises;
 mod rejected;
 mod replays;
@@ -68,6 +69,7 @@ pub(crate) struct Chain {
     /// The index of the plugin that keeps state, and the state of the stage's partitions.
     states: Option<(usize, Arc<StageStates>)>,
     key_check: Option<Arc<KeyCheck>>,
+    phases: Option<phases::Phases>,
     /// The changes of the last batch, until it is appended.
     pub(super) changes: Option<StateChanges>,
     record_calls: CallSize,
@@ -233,6 +235,7 @@ impl Chain {
             timers_ms: None,
             states: with_state.zip(shared.states.clone()),
             key_check: shared.key_check.clone(),
+            phases: phases::Phases::of(shared),
             changes: None,
             record_calls: CallSize::default(),
             timer_calls: CallSize::default(),
@@ -358,15 +361,6 @@ impl Chain {
         self.end_narrow()
     }
 
-    /// Notes the timestamps of the records that the plugins have returned so far.
-    fn note_passed(&mut self, input: &InputBatch) {
-        let current = self.derived.as_ref().unwrap_or(input);
-        match self.last {
-            Some(last) => self.stamps.pass_outputs(current, &self.links[last].out),
-            None => self.stamps.pass_batch(current),
-        }
-    }
-
     /// Maps the records that the plugins before have returned through some more plugins.
     async fn call(&mut self, input: &InputBatch, indexes: Range<usize>) -> Result<(), (usize, PluginError)> {
         for index in indexes {
@@ -381,6 +375,7 @@ impl Chain {
                 break;
             }
             self.remove_false_partials(input, index);
+            self.mark_phases(input, index);
             let link = &mut self.links[index];
             // Memory never shrinks, so only a new instance can keep to a limit that was lowered.
             let memory = link.config.capabilities.prefixes.check_memory();

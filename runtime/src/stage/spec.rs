@@ -167,6 +167,10 @@ pub struct KeyUse {
     pub skips_rejected_rows: bool,
     /// The records of its input that must reach a sink in the order of their keys.
     pub copied_rows: Option<CopiedRows>,
+    /// The records of its input that it gets in the order of their keys, although partitions were added.
+    pub ordered_rows: Option<CopiedRows>,
+    /// The plugin that writes the rows of a table to a shuffle.
+    pub shuffles_rows_at: Option<usize>,
     pub numbering: Numbering,
     /// A bit for each plugin that [ticks](millstream_description::Description::ticks).
     pub ticks: u64,

@@ -29,6 +29,7 @@ use crate::plugin::{
     PluginLog, PluginLogs, PluginMetrics, PluginUsage,
 };
 use crate::state::{InsertCheck, KeyCheck, RowOrder, StageStates, StateBackend};
+use crate::time::Flows;
 
 /// The state of a stage.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -249,15 +250,23 @@ impl StageShared {
         Self::new(spec, &metrics, Arc::clone(clock), mpsc::channel(1).0, logs, environment)
     }
 
+    /// Returns the source of the cuts that the stage's ports follow.
+    pub(super) fn cut_source(&self) -> Option<Arc<dyn Flows>> {
+        self.spec.keys.ordered_rows.and(self.event_time.as_ref()).map(|time| Arc::clone(&time.flows))
+    }
+
     /// Lets the stage keep state, if it needs any.
     pub(crate) fn with_state(mut self, backend: &StateBackend) -> Self {
-        let order = |rows| Arc::new(RowOrder::new(backend.clone(), self.spec.changelog(), rows));
+        let cuts = self.cut_source();
+        let order =
+            |rows| Arc::new(RowOrder::new(backend.clone(), self.spec.changelog(), rows, cuts.clone()));
         self.row_order = self.spec.keys.copied_rows.map(order);
         self.backend = Some(backend.clone());
         if self.spec.has_state() {
             let mut check = self.spec.key_check(backend, &self.clock);
             check.offsets =
                 self.event_time.as_ref().map(|of| (Arc::clone(&of.flows), self.spec.group.clone()));
+            check.cuts = cuts;
             self.key_check = Some(Arc::new(check));
             self.insert_checks = self.spec.insert_checks(backend, &self.clock);
             let (backend, clock) = (backend.clone(), Arc::clone(&self.clock));

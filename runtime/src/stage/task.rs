@@ -66,6 +66,7 @@ pub(crate) async fn run_stage(
     stop: CancellationToken,
 ) {
     stop.run_until_cancelled(shared.until_loaded()).await;
+    let factory = shared.ordered_ports(factory);
     let mut backoff = REOPEN_BACKOFF_MIN;
     let mut owned = Vec::new();
     loop {

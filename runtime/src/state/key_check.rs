@@ -48,6 +48,8 @@ pub(crate) struct KeyCheck {
     pub(crate) refuses_merged_keys: bool,
     /// Reads the offsets of the stage's group, which has this name.
     pub(crate) offsets: Option<(Arc<dyn Flows>, String)>,
+    /// Set if the stage's port compares the partitions of keys in a topic with cuts, where this check would refuse moved ones.
+    pub(crate) cuts: Option<Arc<dyn Flows>>,
     /// By the hash of a key that a plugin has made, the hash of the key that it has replaced.
     replaced_keys: Mutex<HashMap<u64, u64, foldhash::fast::RandomState>>,
     /// True if the plugin is meant to have one state for each key. Others may have one for each key in each partition.
@@ -80,6 +82,7 @@ impl KeyCheck {
             is_before_shuffle: false,
             refuses_merged_keys: false,
             offsets: None,
+            cuts: None,
             replaced_keys: Mutex::default(),
             uses_keys: AtomicBool::new(has_state_by_key),
             tables: tables.iter().filter(|table| table.is_partitioned).cloned().collect(),
@@ -156,6 +159,9 @@ impl KeyCheck {
         // An input with another number of partitions stops the stage with another remedy.
         let is_resized = || self.backend.placement.partitions(&input.topic) != Some(partitions);
         if self.keys_from == KeysFrom::Host || timers_of(input).is_some() || is_resized() {
+            return Ok(());
+        }
+        if self.cuts.as_ref().is_some_and(|flows| flows.has_moved_keys(&input.topic)) {
             return Ok(());
         }
         let keys = || input.records.iter().filter_map(|record| input.fields(record).key());
@@ -298,6 +304,6 @@ fn describe(key: &[u8], partition: i32, topic: &str, partitions: i32) -> String 
     format!("partition {partition} of {topic}{by}")
 }
 
-pub(super) fn shown(key: &[u8]) -> String {
+pub(crate) fn shown(key: &[u8]) -> String {
     String::from_utf8_lossy(&key[..key.len().min(SHOWN_BYTES_MAX)]).into_owned()
 }

@@ -2,6 +2,7 @@
 //! are read in any order.
 //!
 //! A record is *displaced* if its partitioner would now put it elsewhere. Only for those are the other partitions read.
+//! A port that follows the cuts of the topic keeps the order instead.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher as _;
@@ -9,6 +10,7 @@ use std::sync::Arc;
 
 use millstream_description::CHANGE_HEADER;
 use millstream_port::{Changelog, StateError};
+use millstream_record::Headers;
 use tokio::sync::Mutex;
 
 use super::key_check::shown;
@@ -18,6 +20,7 @@ use super::local_store::StateBackend;
 use super::table_rows::is_envelope;
 use crate::batch::InputBatch;
 use crate::partitioner::Partitioner;
+use crate::time::Flows;
 
 /// The records that replace rows in a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,11 +29,22 @@ pub enum CopiedRows {
     All,
 }
 
+impl CopiedRows {
+    /// True if a record with a key is one of them.
+    pub(crate) fn has(self, value: Option<&[u8]>, headers: &Headers<'_>) -> bool {
+        self == Self::All
+            || headers.last_of(CHANGE_HEADER.as_bytes()).is_some()
+            || [r#""c""#, r#""r""#, r#""u""#, r#""d""#].iter().any(|op| is_envelope(value, op))
+    }
+}
+
 /// The check of one sink, or of a stage before one. Its tasks on this node share it.
 pub(crate) struct RowOrder {
     backend: StateBackend,
     reader: Changelog,
     rows: CopiedRows,
+    /// Set if the port follows cuts.
+    cuts: Option<Arc<dyn Flows>>,
     topics: Mutex<HashMap<Arc<str>, KnownKeys>>,
 }
 
@@ -45,14 +59,22 @@ struct KnownKeys {
 }
 
 impl RowOrder {
-    pub(crate) fn new(backend: StateBackend, reader: Changelog, rows: CopiedRows) -> Self {
-        Self { backend, reader, rows, topics: Mutex::default() }
+    pub(crate) fn new(
+        backend: StateBackend,
+        reader: Changelog,
+        rows: CopiedRows,
+        cuts: Option<Arc<dyn Flows>>,
+    ) -> Self {
+        Self { backend, reader, rows, cuts, topics: Mutex::default() }
     }
 
     /// Returns the reason, with the remedy, why a batch must not be written.
     pub(crate) async fn check(&self, input: &InputBatch) -> Result<(), String> {
         let InputBatch { topic, partition, .. } = input;
         let Some(partitions @ 2..) = self.backend.placement.partitions(topic) else { return Ok(()) };
+        if self.cuts.as_ref().is_some_and(|flows| flows.has_moved_keys(topic)) {
+            return Ok(());
+        }
         let mut topics = self.topics.lock().await;
         let known = topics.entry(Arc::clone(topic)).or_default();
         if known.partitions != partitions {
@@ -61,11 +83,7 @@ impl RowOrder {
         let mut displaced = Vec::new();
         for record in &input.records {
             let (Some(key), value, headers) = input.fields(record).fields() else { continue };
-            let is_change = || {
-                headers.last_of(CHANGE_HEADER.as_bytes()).is_some()
-                    || [r#""c""#, r#""r""#, r#""u""#, r#""d""#].iter().any(|op| is_envelope(value, op))
-            };
-            if known.displacing(key, *partition) > 0 && (self.rows == CopiedRows::All || is_change()) {
+            if known.displacing(key, *partition) > 0 && self.rows.has(value, &headers) {
                 displaced.push((key, record.timestamp));
             }
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 
 use super::note::TimeNote;
+use crate::growth::Cuts;
 
 /// A stage, and all stages upstream of it, in whichever pipeline they are.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -105,6 +106,16 @@ pub trait Flows: Send + Sync + 'static {
     /// Returns a lower bound for the event time of a stage. A build sets it to the running version's event time.
     fn given_time(&self, _stage: &str) -> Option<i64> {
         None
+    }
+
+    /// Returns the cuts of a topic or a view that has got more partitions.
+    fn cuts(&self, _topic: &str) -> Option<Cuts> {
+        None
+    }
+
+    /// True if added partitions have moved keys of a topic. That holds for a build's copy of it, too, which has no cuts.
+    fn has_moved_keys(&self, topic: &str) -> bool {
+        self.cuts(topic).is_some()
     }
 
     /// Returns why the plan of a stage does not fit its input or its state.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use millstream_runtime::growth::Cuts;
 use millstream_runtime::stage::{
     AnyFactory, AnyPort, Commit, CommittedOffset, FetchedPartition, Polled, PortError, PortFactory,
     PortRequest, SeekTo, SkipReporter, Skipped, StagePort, StoredName, TopicInfo, TopicPartition,
@@ -121,6 +122,14 @@ impl Flows for Controls {
 
     fn read<'a>(&'a self, flow: &'a Flow) -> BoxFuture<'a, Result<Readings, String>> {
         self.flows.read(flow)
+    }
+
+    fn cuts(&self, topic: &str) -> Option<Cuts> {
+        self.flows.cuts(&self.hide(topic))
+    }
+
+    fn has_moved_keys(&self, topic: &str) -> bool {
+        self.flows.has_moved_keys(topic)
     }
 
     fn given_time(&self, stage: &str) -> Option<i64> {

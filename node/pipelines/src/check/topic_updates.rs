@@ -8,10 +8,10 @@ use millstream_runtime::pipeline::{
     Pipeline, PipelineSpec, Place, Problem, Severity, TopicCatalogue, TopicSpec,
 };
 
-use crate::backend::{Snapshot, Topics};
+use crate::backend::{Snapshot, TopicError};
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
-use crate::stage_topics::growth;
+use crate::stage_topics::{cuts, growth};
 
 /// The values in which a topic differs from its definition.
 #[derive(Debug, Clone)]
@@ -62,8 +62,8 @@ impl TopicDifference {
             )),
             Some((_, wanted)) => {
                 let refusal = |why| format!("topic {name:?} can't get {wanted} partitions: {why}");
-                let mut reasons = BTreeSet::from_iter(growth::warnings(node, name, None));
-                reasons.extend(growth::warnings(node, name, Some((spec, pipeline))));
+                let mut reasons = BTreeSet::from_iter(growth::warnings(node, name, None, true));
+                reasons.extend(growth::warnings(node, name, Some((spec, pipeline)), true));
                 problems.extend(reasons.into_iter().map(|why| problem(Severity::Error, refusal(why), None)));
             }
             None => {}
@@ -85,12 +85,15 @@ impl TopicDifference {
     }
 
     /// Makes the topic match its definition.
-    pub(crate) async fn update(&self, snapshot: &Snapshot, topics: &dyn Topics) -> Result<(), PipelineError> {
+    pub(crate) async fn update(&self, snapshot: &Snapshot, node: &Dependencies) -> Result<(), PipelineError> {
+        let topics = &node.topics;
         let failed = |source| PipelineError::TopicUpdate { name: self.name.clone(), source };
         // A topic that was deleted meanwhile is created as it is defined.
         let Some(id) = snapshot.topic(&self.name).map(|topic| topic.id) else { return Ok(()) };
         // The settings come last, because they can delete records.
         if let Some((_, wanted)) = self.partitions {
+            let prepared = cuts::before_growth(node, &self.name, wanted).await;
+            prepared.map_err(|reason| failed(TopicError::Unavailable(reason)))?;
             topics.add_partitions(id, wanted).await.map_err(failed)?;
         }
         if !self.config.is_empty() {

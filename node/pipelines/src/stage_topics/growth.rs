@@ -2,20 +2,21 @@
 //!
 //! | stage | what happens |
 //! | --- | --- |
+//! | reads rows [in their order](ordered_rows), and the change has a [cut](super::cuts) | nothing, but its changelog gets the new partitions |
 //! | has `by` | nothing: the topic of `by` keeps its partitions |
-//! | is a query | its shuffles keep their partitions. The changes of a table lose their order |
+//! | is a query | its shuffles keep their partitions. Without a cut, the changes of a table lose their order |
 //! | only reads whole tables, or checks the inserts of other inputs | its changelog gets the new partitions, too |
 //! | is a sink with a queue | it stops until it is reset, or gets a new queue |
 //! | any other | it stops. `apply` and `reset` refuse it until it has `by`, and its state is computed again |
 //!
-//! A sink that updates rows is affected, too: it can get a key's new record before the old one in another partition.
+//! Without a cut, a sink that updates rows is affected, too: it can get a key's new record before the old one in another partition.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use millstream_runtime::pipeline::{
-    Pipeline, PipelineSpec, Problem, Severity, StageDefinition, Takes, TopicSpec,
+    Pipeline, PipelineSpec, Problem, Severity, StageDefinition, Takes, TopicSpec, ordered_rows,
 };
 use millstream_runtime::stage::{GrownInput, REPARTITION_PREFIX};
 
@@ -23,12 +24,15 @@ use super::changelogs;
 use crate::backend::{Snapshot, TopicError};
 use crate::dependencies::Dependencies;
 use crate::problems::error_of;
+use crate::stored::cuts::cuts_of;
 use crate::stored::document::{PIPELINE, PipelineDocument};
 use crate::stored::parts::{Flow, Part};
 use crate::stored::{applied_specs, find_spec, has_changelog};
 
 /// The time after a change of the metadata at which changelogs are compared with the inputs of their stages.
 const INTERVAL: Duration = Duration::from_secs(1);
+const REMEDY_WITH_CUT: &str =
+    "to prevent that, raise \"partitions\" in the file, and apply it with --update-topics";
 
 /// Returns an error for each stage whose input has outgrown its state, unless it has `by`. Such a stage is applied, and
 /// stops until it is reset.
@@ -67,10 +71,12 @@ pub(crate) fn grown_input(
 }
 
 /// Returns a warning for each stage that more partitions of this topic would affect, after `file` is applied.
+/// `has_cut` is false if other clients of another cluster add them.
 pub(crate) fn warnings(
     node: &Dependencies,
     topic: &str,
     file: Option<(&PipelineSpec, &Pipeline)>,
+    has_cut: bool,
 ) -> Vec<String> {
     let snapshot = node.snapshot();
     let mut applied = applied_specs(&snapshot);
@@ -84,7 +90,8 @@ pub(crate) fn warnings(
             Some((_, new)) => new.stages.iter().any(|ready| ready.name == stage.name && ready.has_state()),
             None => has_changelog(&snapshot, &spec.name, &stage.name),
         };
-        has_state && !node.runtime.is_stateless(&spec.name, &stage.name) && !can_grow(stage, topic)
+        let can_grow = can_grow(stage, topic) || (has_cut && follows_cuts(spec, stage));
+        has_state && !node.runtime.is_stateless(&spec.name, &stage.name) && !can_grow
     };
     // Views have the partitions of their topic.
     let id = snapshot.topic(topic).map(|topic| topic.id);
@@ -103,7 +110,7 @@ pub(crate) fn warnings(
                 table.name
             ));
         }
-        if queries_rows(stage, &grown) {
+        if queries_rows(spec, stage, &grown, has_cut) {
             warnings.push(format!(
                 "stage {pipeline}/{} reads {topic} as a table, and keys move to other partitions, so an older row can \
                  replace a newer one whenever the query lags or is rebuilt; write the rows to a new topic instead",
@@ -116,6 +123,7 @@ pub(crate) fn warnings(
         if reads(stage, &grown) {
             let remedy = match stage.takes_only_inserts(topic) {
                 true => GrownInput::REMEDY_FOR_INSERTS.to_owned(),
+                false if follows_cuts(spec, stage) => REMEDY_WITH_CUT.to_owned(),
                 false if stage.runner.is_some() => GrownInput::remedy_for_sink(pipeline, name),
                 false => GrownInput::remedy_for(pipeline, name, false),
             };
@@ -130,17 +138,17 @@ pub(crate) fn warnings(
             ));
         }
     }
-    warnings.extend(overtaken_rows(&applied, topic, &grown).warnings);
+    warnings.extend(overtaken_rows(&applied, topic, &grown, has_cut).warnings);
     warnings
 }
 
 /// Returns the parts that must have no lag when the topic gets more partitions.
-pub(crate) fn ordered_parts(node: &Dependencies, topic: &str) -> Vec<String> {
+pub(crate) fn ordered_parts(node: &Dependencies, topic: &str, has_cut: bool) -> Vec<String> {
     let specs = applied_specs(&node.snapshot());
     let grown = BTreeSet::from([topic]);
-    let mut parts = overtaken_rows(&specs, topic, &grown).parts;
+    let mut parts = overtaken_rows(&specs, topic, &grown, has_cut).parts;
     for spec in &specs {
-        let pieces = spec.stages.iter().filter(|stage| queries_rows(stage, &grown));
+        let pieces = spec.stages.iter().filter(|stage| queries_rows(spec, stage, &grown, has_cut));
         parts.extend(pieces.map(|piece| format!("{}/{}", spec.name, piece.name)));
     }
     parts
@@ -187,7 +195,15 @@ pub fn grows_with_input(snapshot: &Snapshot, pipeline: &str, stage: &str) -> boo
 
 /// True if some inputs of a stage may outgrow its changelog, and no other one has done so.
 fn follows_inputs(snapshot: &Snapshot, spec: &PipelineSpec, stage: &StageDefinition) -> bool {
-    stage.from.iter().any(|(input, _)| can_grow(stage, input)) && outgrown(snapshot, spec, stage).is_none()
+    (follows_cuts(spec, stage) || stage.from.iter().any(|(input, _)| can_grow(stage, input)))
+        && outgrown(snapshot, spec, stage).is_none()
+}
+
+/// True for the shuffle of a table, which finds a moved row without its old state.
+fn follows_cuts(spec: &PipelineSpec, stage: &StageDefinition) -> bool {
+    stage.reading.is_regrouped
+        && ordered_rows(spec, stage).is_some()
+        && !stage.tables.iter().any(|table| table.is_partitioned)
 }
 
 /// True if the results of the stage don't depend on the partition that a record of this input is in.
@@ -208,7 +224,12 @@ struct OvertakenRows {
 }
 
 /// Finds each sink that updates rows with the records of `topic`. `grown` are that and its views.
-fn overtaken_rows(specs: &[PipelineSpec], topic: &str, grown: &BTreeSet<&str>) -> OvertakenRows {
+fn overtaken_rows(
+    specs: &[PipelineSpec],
+    topic: &str,
+    grown: &BTreeSet<&str>,
+    has_cut: bool,
+) -> OvertakenRows {
     let stages = || specs.iter().flat_map(|spec| spec.stages.iter().map(move |stage| (spec, stage)));
     let parts: Vec<Part> = specs.iter().flat_map(Part::all_of).collect();
     let flow = Flow::of(&parts);
@@ -235,15 +256,29 @@ fn overtaken_rows(specs: &[PipelineSpec], topic: &str, grown: &BTreeSet<&str>) -
         stage.from.iter().any(|(from, _)| behind.contains(from))
             && stage.to.iter().any(|(to, _)| before.contains(to))
     });
+    let parts: Vec<_> = between.chain(sinks()).collect();
+    // The order of a shuffle's records is that in which its writer has read them.
+    let keeps_order = |(spec, stage): &(&PipelineSpec, &StageDefinition)| {
+        ordered_rows(spec, stage).is_some() || stage.shuffle_input().is_some()
+    };
+    if has_cut && parts.iter().all(keeps_order) {
+        return OvertakenRows { warnings: Vec::new(), parts: Vec::new() };
+    }
     OvertakenRows {
         warnings: sinks().map(warning).collect(),
-        parts: between.chain(sinks()).map(|(spec, stage)| format!("{}/{}", spec.name, stage.name)).collect(),
+        parts: parts.iter().map(|(spec, stage)| format!("{}/{}", spec.name, stage.name)).collect(),
     }
 }
 
-/// True for the piece of a query that reads one of these topics as a table.
-fn queries_rows(stage: &StageDefinition, topics: &BTreeSet<&str>) -> bool {
-    stage.piece.is_some() && stage.reads_rows() && reads(stage, topics)
+/// True for the piece of a query that reads one of these topics as a table, and would lose the order of its rows.
+fn queries_rows(
+    spec: &PipelineSpec,
+    stage: &StageDefinition,
+    topics: &BTreeSet<&str>,
+    has_cut: bool,
+) -> bool {
+    let keeps_order = has_cut && ordered_rows(spec, stage).is_some();
+    stage.piece.is_some() && stage.reads_rows() && reads(stage, topics) && !keeps_order
 }
 
 fn reads(stage: &StageDefinition, topics: &BTreeSet<&str>) -> bool {
@@ -267,7 +302,14 @@ fn topics_behind<'a>(topics: &BTreeSet<&'a str>, stages: &[&'a StageDefinition])
 }
 
 fn outgrown(snapshot: &Snapshot, spec: &PipelineSpec, stage: &StageDefinition) -> Option<GrownInput> {
-    larger_inputs(snapshot, spec, stage).into_iter().find(|grown| !can_grow(stage, &grown.topic))
+    let has_cuts = |grown: &GrownInput| {
+        follows_cuts(spec, stage)
+            && cuts_of(snapshot, &grown.topic)
+                .is_some_and(|cuts| cuts.lead(grown.state_partitions, grown.partitions))
+    };
+    larger_inputs(snapshot, spec, stage)
+        .into_iter()
+        .find(|grown| !can_grow(stage, &grown.topic) && !has_cuts(grown))
 }
 
 /// Returns the inputs that have more partitions than the stage's changelog, or that the pipeline creates with more.
@@ -308,7 +350,7 @@ mod tests {
               latest: {from: events, plugin: 'builtin:postgres', config: {table: c, key: [id]}}\n";
         let specs = [parse("p.yaml", text).unwrap()];
         let sinks = |topic| {
-            let warnings = overtaken_rows(&specs, topic, &BTreeSet::from([topic])).warnings;
+            let warnings = overtaken_rows(&specs, topic, &BTreeSet::from([topic]), true).warnings;
             warnings.iter().map(|warning| warning.split(' ').nth(1).unwrap().to_owned()).collect::<Vec<_>>()
         };
         assert_eq!(

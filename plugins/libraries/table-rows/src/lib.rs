@@ -66,14 +66,16 @@ pub fn check_same_table(old: &Origin, new: &Origin) -> Result<()> {
     Ok(())
 }
 
-/// Stops the stage if two changes of a key come from different partitions.
+/// Stops the stage if two changes of a key come from different partitions, unless added partitions have moved the key.
 pub fn check_same_partition(old: &Origin, new: &Origin) -> Result<()> {
-    if old.partition == new.partition {
+    let phase = shuffle::Phase::of_origin(new);
+    if old.partition == new.partition || !phase.is_settled() || phase != shuffle::Phase::of_origin(old) {
         return Ok(());
     }
     Err(Error::stop(format!(
         "its key is in the partitions {} and {}, so the order of its changes is unknown: write the rows to a new topic with \
          one partitioner, and read that in a new stage",
-        old.partition, new.partition
+        shuffle::partition_of(old),
+        shuffle::partition_of(new)
     )))
 }

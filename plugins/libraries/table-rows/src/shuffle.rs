@@ -11,6 +11,36 @@ pub const KEY_HEADER: &str = "__by.key";
 /// The host gives it to a TRUNCATE that has left its partition, so that its offset no longer tells which rows came before it.
 const MOVED_HEADER: &str = "millstream.moved";
 
+/// The host gives it to the records of a topic that has got more partitions: see [`Phase`].
+const PHASE_HEADER: &str = "__by.phase";
+/// An origin has the phase in the bits of its partition from this one on.
+const PHASE_SHIFT: u32 = 20;
+
+/// A part of a topic's history. It is 0 until partitions are added. The host passes on all records of one phase before those
+/// of the next, and the versions of a key that moves within a phase in their order.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Phase(pub u16);
+
+impl Phase {
+    pub fn of(record: &Record<'_>) -> Self {
+        let number = || str::from_utf8(record.header(PHASE_HEADER)?.value?).ok()?.parse().ok();
+        Self(number().filter(|number| *number < 1 << (31 - PHASE_SHIFT)).unwrap_or(0))
+    }
+
+    pub(crate) fn of_origin(origin: &Origin) -> Self {
+        Self(u16::try_from(origin.partition >> PHASE_SHIFT).unwrap_or(0))
+    }
+
+    /// True if each key stays in one partition during this phase.
+    pub fn is_settled(self) -> bool {
+        self.0 & 1 == 0
+    }
+}
+
+pub(crate) fn partition_of(origin: &Origin) -> i32 {
+    origin.partition & ((1 << PHASE_SHIFT) - 1)
+}
+
 /// The meaning of a table's record.
 pub struct Change<'r> {
     pub envelope: Option<Envelope<'r>>,
@@ -51,6 +81,9 @@ pub fn output<'o, 'r>(
     let (partition, offset) = place(record, row.is_none());
     let place = format!("{partition} {offset}");
     let mut output = output.null_key().remove_header(ROW_HEADER).header(ROW_HEADER, place);
+    if record.header(PHASE_HEADER).is_some() {
+        output = output.remove_header(PHASE_HEADER);
+    }
     if let Some(table) = unnamed_table(record) {
         output = output.header(TABLE_HEADER, table);
     }
@@ -74,7 +107,10 @@ pub fn origin(record: &Record<'_>, change: &Change<'_>) -> Origin {
 fn place(record: &Record<'_>, is_truncate: bool) -> (i32, i64) {
     match record.header(MOVED_HEADER) {
         Some(_) if is_truncate => (-1, record.timestamp()),
-        _ => (record.partition().cast_signed(), record.offset()),
+        _ => (
+            record.partition().cast_signed() | (i32::from(Phase::of(record).0) << PHASE_SHIFT),
+            record.offset(),
+        ),
     }
 }
 

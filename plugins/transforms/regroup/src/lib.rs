@@ -2,6 +2,9 @@
 //!
 //! It remembers the group of each row. A row that is deleted, or that moves to another group, leaves a tombstone in its old
 //! one. All records of a row come from one partition, so each group sees them in their order.
+//!
+//! When added partitions move a row, the host keeps that order, but only the row's old partition knows its old group. So the
+//! row leaves a tombstone in all other partitions of the shuffle, and replaces its old version in the one that it goes to.
 
 use change_fields::envelope::{Envelope, Envelopes};
 use millstream_sdk::description::{Description, GroupField, Groups, Keys, Kind};
@@ -10,7 +13,10 @@ use millstream_sdk::state::Bytes;
 use millstream_sdk::{JsonFields, describe, json_text};
 use record_identity::{canonical, hex, key_part, sha256};
 use serde::Deserialize;
-use table_rows::shuffle::{self, Change};
+use table_rows::shuffle::{self, Change, Phase};
+
+/// The host sends a tombstone with this header to all partitions but that of its group.
+const ELSEWHERE_HEADER: &str = "__by.elsewhere";
 
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
@@ -25,7 +31,7 @@ struct Regroup {
     /// The number of each field, and how many of its characters count.
     parts: Option<Vec<(usize, Option<usize>)>>,
     envelopes: Envelopes,
-    /// The group of each row.
+    /// The group of each row. Once partitions were added, the number of the phase follows its closing bracket.
     groups: State<Bytes>,
     /// The number of equal rows without a key, by their hash.
     copies: State<u64>,
@@ -85,6 +91,10 @@ impl Transform for Regroup {
 impl Regroup {
     fn place(&mut self, record: &Record<'_>, row: &[u8], exists: bool, out: &mut Output<'_>) -> Result<()> {
         let new = exists.then(|| self.group_of(record, row)).transpose()?;
+        let phase = Phase::of(record);
+        if phase.0 != 0 {
+            return self.place_moved(record, row, new, phase, out);
+        }
         let old = self.groups.get(row)?.map(|Bytes(group)| group);
         if let Some(left) = old.as_ref().filter(|_| old != new) {
             send(record, row, left, false, out)?;
@@ -97,6 +107,39 @@ impl Regroup {
             Some(group) => self.groups.put(row, Bytes(group)),
             None => self.groups.delete(row),
         }
+    }
+
+    /// Does the same for a row that may have been in another partition since this one has last seen it.
+    fn place_moved(
+        &mut self,
+        record: &Record<'_>,
+        row: &[u8],
+        new: Option<Vec<u8>>,
+        phase: Phase,
+        out: &mut Output<'_>,
+    ) -> Result<()> {
+        if self.parts.is_none() {
+            return send(record, row, row, new.is_some(), out);
+        }
+        let stored = self.groups.get(row)?.map(|Bytes(stored)| stored);
+        let parts = stored
+            .as_ref()
+            .and_then(|stored| Some(stored.split_at(stored.iter().rposition(|byte| *byte == b']')? + 1)));
+        let mark = phase.0.to_string();
+        let is_known = phase.is_settled() && parts.is_some_and(|(_, seen)| seen == mark.as_bytes());
+        // A deleted row without a known group needs a tombstone in each partition, so any group will do.
+        let old = parts.map_or(row, |(group, _)| group);
+        if !is_known {
+            let marked = out.record(record).header(ELSEWHERE_HEADER, "");
+            shuffle::output(record, Some(row), false, marked).key(new.as_deref().unwrap_or(old)).emit()?;
+        }
+        if new.as_deref().is_none_or(|new| parts.is_some() && new != old) {
+            send(record, row, old, false, out)?;
+        }
+        let Some(group) = new else { return stored.map_or(Ok(()), |_| self.groups.delete(row)) };
+        send(record, row, &group, true, out)?;
+        let entry = [&group[..], mark.as_bytes()].concat();
+        if stored.as_ref() == Some(&entry) { Ok(()) } else { self.groups.put(row, Bytes(entry)) }
     }
 
     /// Knows a row without a key by its hash, and by its number among the equal rows.

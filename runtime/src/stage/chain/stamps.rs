@@ -3,7 +3,7 @@
 
 use millstream_record::RecordBody;
 
-use super::{lineage, next_input};
+use super::{Chain, lineage, next_input};
 use crate::batch::InputBatch;
 use crate::outputs::{OutputRecord, Transformed};
 use crate::stage::rejection::Rejection;
@@ -133,4 +133,15 @@ fn with_times(batch: &InputBatch, times: impl Iterator<Item = (u32, Option<i64>)
     let output =
         |(index, timestamp)| OutputRecord { index, topic: None, partition: None, timestamp, body: None };
     next_input(batch, &Transformed { outputs: times.map(output).collect(), ..Transformed::default() })
+}
+
+impl Chain {
+    /// Notes the timestamps of the records that the plugins have returned so far.
+    pub(super) fn note_passed(&mut self, input: &InputBatch) {
+        let current = self.derived.as_ref().unwrap_or(input);
+        match self.last {
+            Some(last) => self.stamps.pass_outputs(current, &self.links[last].out),
+            None => self.stamps.pass_batch(current),
+        }
+    }
 }

@@ -27,6 +27,14 @@ const REPARTITION_COMPRESSED_BYTES_MIN: usize = 16 * 1024;
 /// A repartition topic is read only once, so a higher level would not pay for its CPU time.
 const REPARTITION_ZSTD_LEVEL: i32 = 1;
 
+/// Marks a tombstone in the shuffle of a table that goes to all partitions but that of its key. `regroup` sets it.
+const ELSEWHERE_HEADER: &str = "__by.elsewhere";
+
+fn is_for_others(body: RecordBody<'_>) -> bool {
+    let (_, value, headers) = body.fields();
+    value.is_none() && headers.last_of(ELSEWHERE_HEADER.as_bytes()).is_some()
+}
+
 /// Gathers records into batches. A topic is identified by its index.
 #[derive(Default)]
 pub(crate) struct Assembler {
@@ -197,6 +205,12 @@ impl Assembler {
                 moved_truncate(record.body, input.partition).filter(|body| self.shares(topic, parsed(body)))
         {
             self.append(topic, partition, record.timestamp, &body);
+            return partition;
+        }
+        if placing.broadcasts && is_for_others(parsed(record.body)) {
+            for other in (0..self.topics[topic].topic.partitions).filter(|other| *other != partition) {
+                self.append(topic, other, record.timestamp, record.body);
+            }
             return partition;
         }
         let is_for_all = placing.broadcasts && parsed(record.body).key().is_none();

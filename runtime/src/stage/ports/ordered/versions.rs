@@ -1,0 +1,152 @@
+//! The places of the keys in one phase of a topic, and the order of a key's versions in two partitions.
+
+use std::collections::HashMap;
+use std::hash::BuildHasher as _;
+
+use crate::partitioner::Partitioner;
+
+/// Consecutive versions of a key in one partition.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Run {
+    pub(super) partition: i32,
+    pub(super) last_offset: i64,
+    /// The lowest and the highest timestamp.
+    pub(super) times: (i64, i64),
+    /// None unless one idempotent producer has written them all.
+    pub(super) producer: Option<i64>,
+}
+
+/// The result for one record.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Turn {
+    Now,
+    /// An older version in another partition is not committed yet.
+    Later,
+    /// Its order with the versions in this partition is unknown.
+    Unknown(i32),
+    /// A newer version in this partition was committed before it arrived.
+    Overtaken(i32),
+}
+
+#[derive(Default)]
+pub(super) struct Versions {
+    /// The numbers of partitions that producers may use. Empty in a settled phase.
+    counts: Vec<i32>,
+    /// Those that explain each record so far.
+    partitioners: Vec<Partitioner>,
+    /// By the hash of a key, one for each of its partitions.
+    runs: HashMap<u64, Vec<Run>>,
+}
+
+impl Run {
+    fn is_committed(&self, committed: &[i64]) -> bool {
+        committed.get(self.partition.unsigned_abs() as usize).is_some_and(|next| *next > self.last_offset)
+    }
+}
+
+impl Versions {
+    pub(super) fn new(counts: Vec<i32>) -> Self {
+        Self { counts, partitioners: Partitioner::ALL.into(), runs: HashMap::new() }
+    }
+
+    pub(super) fn keys(&self) -> usize {
+        self.runs.len()
+    }
+
+    /// Adds the next record of a partition.
+    pub(super) fn add(&mut self, key: &[u8], new: Run, committed: &[i64]) {
+        let counts = &self.counts;
+        self.partitioners
+            .retain(|each| counts.iter().any(|count| each.partition(key, *count) == new.partition));
+        let runs = self.runs.entry(self.runs.hasher().hash_one(key)).or_default();
+        match runs.iter_mut().find(|run| run.partition == new.partition) {
+            Some(run) if run.is_committed(committed) => *run = new,
+            Some(run) => {
+                let times = (run.times.0.min(new.times.0), run.times.1.max(new.times.1));
+                *run = Run { times, producer: new.producer.filter(|_| run.producer == new.producer), ..new };
+            }
+            None => {
+                runs.reserve_exact(1);
+                runs.push(new);
+            }
+        }
+    }
+
+    pub(super) fn forget(&mut self, committed: &[i64]) {
+        self.runs.retain(|_, runs| !runs.iter().all(|run| run.is_committed(committed)));
+    }
+
+    /// Decides on a record that was added. A committed version was written earlier: its task has seen all records that
+    /// existed then.
+    pub(super) fn turn(&self, key: &[u8], partition: i32, committed: &[i64]) -> Turn {
+        let runs = self.runs.get(&self.runs.hasher().hash_one(key)).map_or(&[][..], Vec::as_slice);
+        let Some(own) = runs.iter().find(|run| run.partition == partition) else { return Turn::Now };
+        let mut turn = Turn::Now;
+        for other in runs.iter().filter(|run| run.partition != partition) {
+            if self.counts.is_empty() {
+                return Turn::Unknown(other.partition);
+            }
+            match (self.is_older(key, other, own), other.is_committed(committed)) {
+                (Some(true), false) => turn = Turn::Later,
+                (Some(false), true) => return Turn::Overtaken(other.partition),
+                (None, false) => return Turn::Unknown(other.partition),
+                (Some(false), false) | (Some(true) | None, true) => {}
+            }
+        }
+        turn
+    }
+
+    /// A producer never goes back to fewer partitions. If there may be two producers, the timestamps must agree.
+    fn is_older(&self, key: &[u8], one: &Run, other: &Run) -> Option<bool> {
+        let (from, to) = (one.partition, other.partition);
+        let (may_be_older, may_be_newer) = match (self.moves(key, from, to), self.moves(key, to, from)) {
+            (false, false) => (!self.was_added_after(from, to), !self.was_added_after(to, from)),
+            known => known,
+        };
+        if may_be_older != may_be_newer && one.producer.is_some() && one.producer == other.producer {
+            return Some(may_be_older);
+        }
+        let is_older = may_be_older && one.times.1 <= other.times.0;
+        let is_newer = may_be_newer && other.times.1 <= one.times.0;
+        (is_older != is_newer).then_some(is_older)
+    }
+
+    /// True if a known partitioner moves a key like this when the number of partitions rises.
+    fn moves(&self, key: &[u8], from: i32, to: i32) -> bool {
+        self.partitioners.iter().any(|each| {
+            let mut places = self.counts.iter().map(|count| each.partition(key, *count));
+            places.any(|place| place == from) && places.any(|place| place == to)
+        })
+    }
+
+    fn was_added_after(&self, one: i32, other: i32) -> bool {
+        self.counts.iter().any(|count| other < *count && *count <= one)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the turns of a key in the partitions 0 and 2, which have one version each.
+    fn turns(counts: &[i32], times: [i64; 2], producer: Option<i64>, committed: i64) -> [Turn; 2] {
+        let mut versions = Versions { partitioners: Vec::new(), ..Versions::new(counts.into()) };
+        for (partition, at) in [0, 2].into_iter().zip(times) {
+            versions.add(b"k", Run { partition, last_offset: 0, times: (at, at), producer }, &[]);
+        }
+        [0, 2].map(|partition| versions.turn(b"k", partition, &[committed, 0, 0]))
+    }
+
+    #[test]
+    fn a_version_waits_for_older_ones_and_is_not_guessed() {
+        let unknown = [Turn::Unknown(2), Turn::Unknown(0)];
+        assert_eq!(turns(&[2, 3], [1, 1], None, 0), [Turn::Now, Turn::Later]);
+        assert_eq!(turns(&[2, 3], [1, 1], None, 1), [Turn::Now, Turn::Now]);
+        assert_eq!(turns(&[3, 4], [2, 1], None, 1), [Turn::Later, Turn::Overtaken(0)]);
+        assert_eq!(turns(&[2, 3], [2, 1], Some(7), 0), [Turn::Now, Turn::Later]);
+        assert_eq!(turns(&[2, 3], [2, 1], None, 0), unknown);
+        assert_eq!(turns(&[3, 4], [2, 1], None, 0), [Turn::Later, Turn::Now]);
+        assert_eq!(turns(&[3, 4], [1, 1], Some(7), 0), unknown);
+        assert_eq!(turns(&[], [1, 2], None, 1), unknown);
+    }
+}
