@@ -97,12 +97,14 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     // The queue of a sink parks its records in state.
     (
         "runner",
-        "batch call_size clock engine environment grants http limits outputs partitioner plugin printable stage state",
+        "batch call_size clock engine environment grants http limits outputs partitioner plugin printable \
+         rejected_rows stage state",
     ),
     // Passes batches from a port through plugins to a port.
     (
         "stage",
-        "batch call_size clock environment grants limits outputs own_plugins partitioner plugin printable state time",
+        "batch call_size clock environment grants growth limits outputs own_plugins partitioner plugin printable \
+         rejected_rows state time",
     ),
     ("call_size", "outputs plugin"),
     // Runs on the engine, with its limits and grants. Its outputs are checked.
@@ -117,11 +119,13 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     ("http", "clock grants limits outputs"),
     ("outputs", "batch limits printable"),
     ("engine", "clock grants limits"),
+    ("rejected_rows", "batch"),
+    ("time", "growth"),
     // Modules that all others may use, and that import none. Some are taken from runtime/planner.
-    ("time", ""),
     ("batch", ""),
     ("clock", ""),
     ("grants", ""),
+    ("growth", ""),
     ("limits", ""),
     ("own_plugins", ""),
     ("partitioner", ""),
