@@ -15,7 +15,7 @@
 mod key_form;
 
 use change_fields::envelope::Envelopes;
-use key_form::{FieldKey, KeyForm, KeyForms};
+use key_form::{FieldKey, KeyForm, KeyForms, array_spellings};
 use millstream_sdk::description::{Description, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
@@ -187,6 +187,10 @@ impl Enrich {
     /// Tries the other spellings of a record's key. An object equals only those with the same field.
     fn get_own_key(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let Ok(key) = str::from_utf8(key) else { return Ok(None) };
+        if key.starts_with('[') && record_identity::ignores_quotes() {
+            let mut found = array_spellings(key).into_iter().map(|spelling| self.table.get(spelling));
+            return found.find_map(Result::transpose).transpose();
+        }
         let is_json = key.starts_with(['{', '"']);
         let differs = |form: &&KeyForm| match form.before.as_str() {
             "" => form.sample.starts_with('"') && !key.starts_with('"'),
