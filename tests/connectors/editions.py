@@ -86,6 +86,24 @@ def test_joins_compare_the_values_of_keys(node):
         until_equal(lambda name=name: rows(node, f"j.{name}"), {key: {"a": key, "b": key} for key in keys}, name)
 
 
+@not_in_gate
+def test_readers_of_composite_keys_find_both_spellings_or_are_refused(node):
+    apply(node, "k", {"rows": builtin("aggregate", by=["zip", "n"], values={"c": "count"})})
+    send(node, "k.in", SALES.items())
+    node.run("pipeline", "flush", "k")
+    look = builtin("enrich", table="t", missing="reject") | {"by": ["zip", "n"], "tables": {"t": "k.rows"}}
+    by_stage = builtin("aggregate", values={"c": "count"}) | {"by": ["zip", "n"], "from": "k.events", "to": "k.by"}
+    stages = {"look": look | {"from": "k.events", "to": "k.found"}, "by": by_stage}
+    topics = {"k.events": {"partitions": 3}, "k.found": {}, "k.by": TABLE}
+    node.apply({"pipeline": "look", "edition": 2, "topics": topics, "stages": stages})
+    send(node, "k.events", SALES.items())
+    found = sorted(sale["zip"] for sale in SALES.values())
+    until_equal(lambda: sorted(row["t"]["zip"] for row in rows(node, "k.found").values()), found, "the lookups")
+    join = builtin("join", topics=["k.by", "k.rows"]) | {"from": ["k.by", "k.rows"], "to": "k.both"}
+    done = node.attempt("apply", node.write({"pipeline": "old", "topics": {"k.both": {}}, "stages": {"j": join}}))
+    assert done.returncode != 0 and 'write "edition: 2"' in done.stdout + done.stderr, done
+
+
 def main():
     tests = [test for name, test in globals().items() if name.startswith("test_")]
     for platform in chosen_platforms():

@@ -1,4 +1,4 @@
-"""Joins of tables whose keys have the same columns in other orders and forms. Plain Python computes the right results."""
+"""Joins of tables whose keys have the same columns in other orders and forms. Plain Python computes the results."""
 
 import json
 from collections import Counter
@@ -77,6 +77,16 @@ def follow(node, name, sides, **options):
 
 def test_totals_with_swapped_columns_are_paired_by_name(node):
     follow(node, "swapped", [totals(["shop", "day"]), totals(["day", "shop"])])
+
+
+@not_in_gate
+def test_nested_columns_are_paired_by_the_ends_of_their_paths(node):
+    def nested(program, by):
+        return {"plugins": [builtin("jq", program=program), totals(by)]}
+
+    row = "{shop: {id: .shop}, day: {id: .day}}"
+    first = nested(f"{{total, after: {row}}}", ["after.shop.id", "after.day.id"])
+    follow(node, "nested", [first, nested(f"{{total}} + {row}", ["day.id", "shop.id"])])
 
 
 @not_in_gate

@@ -1,5 +1,6 @@
 //! Gives the keys of two tables the same columns in the same order, so that a join can compare them.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use millstream_sdk::description::KEY_FIELDS_HEADER;
@@ -20,7 +21,6 @@ pub(crate) struct Columns {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
 struct Key {
     names: Vec<String>,
     form: Form,
@@ -51,7 +51,7 @@ impl Columns {
         if let ([name], false) = (&common.names[..], common.form == Form::Beginning) {
             return match found {
                 Some(Found { values, .. }) if known.is_some() && is_key_of_twin(&values) => Err(format!(
-                    "{name} is both the number and the text {}, which are one key in a join: give the field one type",
+                    "{name} has both the text {} and that value without quotes, which are one key in a join: give the field one type",
                     values[0]
                 )
                 .into()),
@@ -129,15 +129,16 @@ impl<'k> Found<'k> {
             return None;
         }
         let mut places: Vec<Option<usize>> = vec![None; count];
-        let tests: [fn(&str, &str) -> bool; 2] = [|one, other| one == other, is_same_column];
-        for is_same in tests {
-            for (at, name) in common.names.iter().enumerate() {
-                let fits = |place: &usize| {
-                    !places.contains(&Some(*place))
-                        && self.names.get(*place).is_some_and(|own| is_same(own, name))
-                };
-                // Of several namesakes, the one in the same place comes first.
-                places[at] = places[at].or_else(|| [at].into_iter().chain(0..count).find(fits));
+        let mut pairs = Vec::new();
+        for (at, name) in common.names.iter().enumerate() {
+            let of_name = self.names.iter().enumerate().map(|(place, own)| (likeness(own, name), at, place));
+            pairs.extend(of_name.filter(|(likeness, ..)| *likeness > 0));
+        }
+        // Of equally good namesakes, the one in the same place comes first.
+        pairs.sort_by_key(|&(likeness, at, place)| (Reverse(likeness), at != place));
+        for (_, at, place) in pairs {
+            if places[at].is_none() && !places.contains(&Some(place)) {
+                places[at] = Some(place);
             }
         }
         let unnamed = places[..wanted].iter().filter(|place| place.is_none()).count();
@@ -153,8 +154,9 @@ impl<'k> Found<'k> {
     }
 }
 
-/// `after.shop` and `Shop` name the same column. The planner compares names in the same way.
-fn is_same_column(one: &str, other: &str) -> bool {
-    let [one, other] = [one, other].map(|path| path.rsplit(['.', '/']).next().unwrap_or(path));
-    one.eq_ignore_ascii_case(other)
+/// Grows with the steps at the end of two paths that are equal, like those of `after.shop.id` and `Shop.id`. It is 0
+/// unless they are namesakes. The planner compares names in the same way.
+fn likeness(one: &str, other: &str) -> usize {
+    let pairs = one.rsplit(['.', '/']).zip(other.rsplit(['.', '/']));
+    2 * pairs.take_while(|(one, other)| one.eq_ignore_ascii_case(other)).count() + usize::from(one == other)
 }

@@ -23,6 +23,9 @@ const STEPS_MAX: usize = 64;
 pub(in crate::pipeline) struct KeyColumns {
     names: Vec<String>,
     form: Form,
+    /// True if edition 2 has written `7` in the place of `"7"`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    lacks_quotes: bool,
 }
 
 /// If two tables differ, the results have the form that comes first.
@@ -77,6 +80,13 @@ pub(super) fn join_keys(
                 let remedy = "give both keys the same columns, or name a foreign key in the join's \"by\"";
                 problems.error(*place, message, Some(remedy.to_owned()));
             }
+            if spec.edition == 1 && key.topics.get(topic).is_some_and(|own| own.lacks_quotes) {
+                let message = format!(
+                    "stage {:?} would miss rows of {topic}, in whose keys edition 2 writes 7 for \"7\"",
+                    part.name
+                );
+                problems.error(*place, message, Some("write \"edition: 2\" in this file, too".to_owned()));
+            }
         }
         keys.insert(part.name.clone(), key);
     }
@@ -116,7 +126,12 @@ impl JoinKey {
 
 impl KeyColumns {
     fn new(names: Vec<String>, form: Form) -> Option<Self> {
-        (!names.is_empty()).then_some(Self { names, form })
+        (!names.is_empty()).then_some(Self { names, form, lacks_quotes: false })
+    }
+
+    /// Returns the key as a shuffle of this pipeline writes it.
+    fn shuffled_in(self, spec: &PipelineSpec) -> Self {
+        Self { lacks_quotes: spec.edition > 1 && self.names.len() > 1, ..self }
     }
 
     /// Columns with equal names are paired. The others are paired by their order, if that is beyond doubt.
@@ -124,7 +139,7 @@ impl KeyColumns {
         if self.form == Form::Beginning || other.form == Form::Beginning {
             return true;
         }
-        let is_named = |name: &&String| other.names.iter().any(|other| is_same_column(name, other));
+        let is_named = |name: &&String| other.names.iter().any(|other| likeness(name, other) > 0);
         let unnamed = self.names.len() - self.names.iter().filter(is_named).count();
         self.names.len() == other.names.len()
             && match (self.form, other.form) {
@@ -143,23 +158,20 @@ impl KeyColumns {
         }
     }
 
-    /// True if a column has a namesake in the other key, but not in the same place.
+    /// True if the other key has a better namesake of a column than the one in the same place.
     fn has_moved_names(&self, other: &Self) -> bool {
         self.names.iter().enumerate().any(|(at, name)| {
-            let exact = other.names.iter().position(|other| other == name);
-            let is_namesake = |other: &String| is_same_column(name, other);
-            match exact {
-                Some(place) => place != at,
-                None => other.names.iter().any(is_namesake) && !other.names.get(at).is_some_and(is_namesake),
-            }
+            let in_place = other.names.get(at).map_or(0, |other| likeness(name, other));
+            other.names.iter().any(|other| likeness(name, other) > in_place)
         })
     }
 }
 
-/// `after.shop` and `Shop` name the same column. `builtin:rekey` compares names in the same way.
-fn is_same_column(one: &str, other: &str) -> bool {
-    let [one, other] = [one, other].map(|path| path.rsplit(['.', '/']).next().unwrap_or(path));
-    one.eq_ignore_ascii_case(other)
+/// Grows with the steps at the end of two paths that are equal, like those of `after.shop.id` and `Shop.id`. It is 0
+/// unless they are namesakes. `builtin:rekey` compares names in the same way.
+fn likeness(one: &str, other: &str) -> usize {
+    let pairs = one.rsplit(['.', '/']).zip(other.rsplit(['.', '/']));
+    2 * pairs.take_while(|(one, other)| one.eq_ignore_ascii_case(other)).count() + usize::from(one == other)
 }
 
 struct Pipelines<'a> {
@@ -202,14 +214,16 @@ impl<'a> Pipelines<'a> {
         let mut plugins = part.plugins.iter().zip(facts.descriptions.get(&part.name)?).rev();
         let Some((used, plugin)) = plugins.find(|(_, plugin)| !keeps_keys(plugin)) else {
             return match &part.from[..] {
-                _ if part.reading.changes_keys => KeyColumns::new(part.by.clone(), Form::Array),
+                _ if part.reading.changes_keys => {
+                    Some(KeyColumns::new(part.by.clone(), Form::Array)?.shuffled_in(spec))
+                }
                 [(input, _)] => of_input(input),
                 _ => None,
             };
         };
         let (name, config) = builtin_of(used, &spec.plugins);
         if REKEY.strip_prefix(BUILTIN) == Some(name) {
-            return KeyColumns::new(fields_in(&config["by"]), Form::Array);
+            return Some(KeyColumns::new(fields_in(&config["by"]), Form::Array)?.shuffled_in(spec));
         }
         match plugin.groups.as_ref().filter(|_| plugin.keys == Keys::Kept)? {
             Groups::Fields(fields) => {
@@ -220,7 +234,9 @@ impl<'a> Pipelines<'a> {
                 let form = if plugin.fields.is_some() { Form::Array } else { Form::Beginning };
                 KeyColumns::new(fields.iter().map(path).collect(), form)
             }
-            Groups::Tables { everywhere: None } => Some(JoinKey::of(part, of_input)?.common),
+            Groups::Tables { everywhere: None } => {
+                Some(JoinKey::of(part, of_input)?.common.shuffled_in(spec))
+            }
             Groups::Tables { everywhere: Some(referenced) } => {
                 of_input(&part.from.iter().find(|(input, _)| input != referenced)?.0)
             }
