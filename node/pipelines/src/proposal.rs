@@ -363,6 +363,14 @@ impl Review<'_> {
             };
             self.name_loss(part, "that repeats its HTTP calls", remedy);
         }
+        let mut steps = stages_of(&new.spec, &part.name).flat_map(|of| &of.plugins).map(|used| &used.step);
+        if steps.any(|step| step.spares_changes)
+            && new.spec.plan.as_ref().is_some_and(|plan| plan.deletes_behind_compaction(&part.name))
+        {
+            let flaw =
+                "if it selects captured changes, it deletes the results of those that compaction has removed";
+            self.name_loss(part, flaw, "write \"read: table\" or \"read: events\" in the stage");
+        }
         let retimed = timing::retimed_topic(self.change, &self.parts, part);
         if let Some(topic) = retimed.filter(|topic| self.proposal.status.kept_events.contains(topic)) {
             let flaw = format!(

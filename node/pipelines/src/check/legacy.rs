@@ -29,9 +29,11 @@ pub(super) fn legacy_parts(
     let applied = Part::applied(snapshot);
     let mut removed = History::of_all(snapshot).parts;
     removed.retain(|part| part.stores().iter().any(|topic| snapshot.topic(topic).is_some()));
-    // A checkpoint has a state that the old rules have placed, so only a build from the beginning can leave them.
+    // A checkpoint has a state that the old rules have placed, so only a build from the beginning can leave them. That
+    // builds all stages, which an edit of one must not need.
     let is_moved =
-        matches!(building, Building::Always(BuildOptions { since_ms: None, checkpoint: None, .. }));
+        matches!(building, Building::Always(BuildOptions { since_ms: None, checkpoint: None, .. }))
+            && find_spec(snapshot, &spec.name).is_some_and(|running| running.text == spec.text);
     let is_legacy = |part: &Part| {
         let is_same = |old: &&Part| old.stored_as == part.stored_as;
         match applied.iter().find(is_same) {
@@ -44,7 +46,7 @@ pub(super) fn legacy_parts(
 
 /// True if a part leaves the legacy rules. Without a state or rows, it needs no build for that.
 pub(super) fn is_left(change: &Change) -> bool {
-    change.new.parts.iter().any(|part| change.old_part(part).is_some_and(|old| old.rules != part.rules))
+    change.new.parts.iter().any(|part| change.is_moved(part))
 }
 
 /// Returns the warning with which `plan` offers the rebuild that moves the legacy stages of an applied pipeline.

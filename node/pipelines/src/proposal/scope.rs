@@ -152,14 +152,13 @@ impl Change {
         self.continued().filter(|part| self.is_changed(part)).map(|part| part.name.clone()).collect()
     }
 
-    /// Returns the stages that leave the legacy rules with an unchanged file. Beside an edit, they are not rebuilt for that.
+    /// True if a part leaves the legacy rules.
+    pub(crate) fn is_moved(&self, part: &Part) -> bool {
+        self.old_part(part).is_some_and(|old| old.rules != part.rules)
+    }
+
     pub(crate) fn moved_parts(&self) -> BTreeSet<String> {
-        let is_edited = self.old.spec.text != self.new.spec.text;
-        let is_moved = |part: &&Part| self.old_part(part).is_some_and(|old| old.rules != part.rules);
-        match is_edited {
-            true => BTreeSet::new(),
-            false => self.continued().filter(is_moved).map(|part| part.name.clone()).collect(),
-        }
+        self.continued().filter(|part| self.is_moved(part)).map(|part| part.name.clone()).collect()
     }
 
     /// Returns the changed parts that have a state.
@@ -302,7 +301,8 @@ impl Change {
             ));
         }
         let was_events = |topic: &&String| {
-            let old = self.old_part(part).filter(|old| old.to.contains(topic));
+            // The legacy rules have taken some tables for events.
+            let old = self.old_part(part).filter(|old| old.to.contains(topic) && !self.is_moved(part));
             self.writes_rows(part, topic)
                 && old.is_some_and(|old| !writes_rows(&self.all, &self.old.spec, old, topic))
         };
