@@ -62,6 +62,7 @@ pub struct NodeFlows {
     clock: SharedClock,
     parsed: Mutex<ParsedPipelines>,
     outdated: Mutex<outdated::Known>,
+    foreign_writers: Mutex<producers::Known>,
     /// Wakes the stages of this node when a flush is requested.
     flush_requested: Notify,
 }
@@ -89,6 +90,7 @@ impl NodeFlows {
             clock,
             parsed: Mutex::default(),
             outdated: Mutex::default(),
+            foreign_writers: Mutex::default(),
             flush_requested: Notify::new(),
         }
     }
@@ -203,10 +205,7 @@ impl Flows for NodeFlows {
     }
 
     fn with_foreign_transactions<'a>(&'a self, topics: &'a [Arc<str>]) -> BoxFuture<'a, Option<Arc<str>>> {
-        self.with_node_runtime(async move {
-            // Not every service that speaks Kafka's protocol has these requests, and no stage may fail for that.
-            tokio::time::timeout(READ_TIME_MAX, self.find_foreign_transactions(topics)).await.ok()?.ok()?
-        })
+        self.with_node_runtime(self.recent_foreign_transactions(topics))
     }
 
     fn fault(&self, flow: &Flow) -> Option<String> {
