@@ -15,8 +15,8 @@ use crate::state::{CopiedRows, shown_key};
 
 /// The most unprocessed keys of a phase in which keys move. Each takes about 100 bytes.
 const MOVING_KEYS_MAX: usize = 2_000_000;
-/// In a settled phase, the keys only serve to notice a producer with another partitioner.
-const SETTLED_KEYS_MAX: usize = 65_536;
+/// In a settled phase, the records only serve to notice a producer with another partitioner.
+const SETTLED_RECORDS_MAX: usize = 65_536;
 /// While keys move, a record waits this long for older versions that its producer still sends to the old partition.
 const IN_FLIGHT_TIME: Duration = Duration::from_secs(1);
 
@@ -170,9 +170,9 @@ impl Phase {
         Ok(has_moved)
     }
 
-    /// True if a settled phase has so many keys that no more are read.
+    /// True if a settled phase has so many records that no more are read.
     pub(super) fn is_full(&self, cuts: &Cuts) -> bool {
-        cuts.is_settled(self.number) && self.versions.keys() > SETTLED_KEYS_MAX
+        cuts.is_settled(self.number) && self.versions.records > SETTLED_RECORDS_MAX
     }
 
     fn lacking(&self, cuts: &Cuts, goal: &[i64]) -> Vec<(i32, Range<i64>)> {

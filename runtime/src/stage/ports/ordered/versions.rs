@@ -36,6 +36,8 @@ pub(super) struct Versions {
     partitioners: Vec<Partitioner>,
     /// By the hash of a key, one for each of its partitions.
     runs: HashMap<u64, Vec<Run>>,
+    /// The number of records that were added.
+    pub(super) records: usize,
 }
 
 impl Run {
@@ -46,7 +48,7 @@ impl Run {
 
 impl Versions {
     pub(super) fn new(counts: Vec<i32>) -> Self {
-        Self { counts, partitioners: Partitioner::ALL.into(), runs: HashMap::new() }
+        Self { counts, partitioners: Partitioner::ALL.into(), runs: HashMap::new(), records: 0 }
     }
 
     pub(super) fn keys(&self) -> usize {
@@ -55,6 +57,7 @@ impl Versions {
 
     /// Adds the next record of a partition.
     pub(super) fn add(&mut self, key: &[u8], new: Run, committed: &[i64]) {
+        self.records += 1;
         let counts = &self.counts;
         self.partitioners
             .retain(|each| counts.iter().any(|count| each.partition(key, *count) == new.partition));
