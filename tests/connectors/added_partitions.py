@@ -197,9 +197,31 @@ def test_a_rebuild_gets_the_tombstones_of_moved_keys(_: Node) -> None:
         expect(node, "c.out", {"0": {"g": 0, "n": 20, "x": 20}})
 
 
+def test_a_copy_keeps_each_row_in_one_partition(node: Node) -> None:
+    stage = builtin("filter", field="g", equals=1) | {"from": "f.in", "to": "f.out"}
+    file = {"pipeline": "f", "topics": {"f.in": table(3), "f.out": table(3)}, "stages": {"s": stage}}
+    node.apply(file)
+
+    def write(group: int) -> None:
+        producer = Producer({"bootstrap.servers": node.bootstrap, "partitioner": "murmur2_random"})
+        for key in range(30):
+            producer.produce("f.in", json.dumps({"id": key, "g": group, "x": 1}), str(key))
+        assert producer.flush(PATIENCE) == 0
+        node.run("pipeline", "flush", "f")
+
+    write(1)
+    grow(node, file, "f.in", 5)
+    write(2)
+    places = node.run("consume", "-t", "f.out", "--from", "beginning", "--until-end", "-f", "%k %p\n").splitlines()
+    equal((60, 30), (len(places), len(set(places))))
+
+
 def main() -> None:
     tests = [test_readers_of_a_table_follow_its_added_partitions, test_a_key_whose_order_is_unknown_stops_the_stage]
-    of_brokers = [test_a_lagging_sink_ends_with_the_last_version_of_each_row]
+    of_brokers = [
+        test_a_lagging_sink_ends_with_the_last_version_of_each_row,
+        test_a_copy_keeps_each_row_in_one_partition,
+    ]
     more = {"node": [*of_brokers, test_a_rebuild_gets_the_tombstones_of_moved_keys], "cluster": of_brokers}
     for platform in chosen_platforms():
         print(f"on {platform}", flush=True)

@@ -28,7 +28,7 @@ impl BatchProcessor {
         let KeyUse { is_always_hashed, partitioner, broadcasts, deleting_plugins, deletes, .. } =
             self.shared.spec.keys;
         let placing = Placing {
-            stays_with: (!is_always_hashed).then(|| self.topology.partitions_behind(input)),
+            stays_with: (!is_always_hashed).then(|| self.input_partitions(input)),
             partitioner,
             broadcasts,
         };
@@ -91,6 +91,13 @@ impl BatchProcessor {
             self.shared.set_last_rejection(&last.reason);
         }
         Ok(rejected)
+    }
+
+    /// A task learns of added partitions after the cut. Until then, it would keep a moved row in the wrong partition.
+    fn input_partitions(&self, input: &InputBatch) -> i32 {
+        let cuts = self.shared.cut_source().and_then(|flows| flows.cuts(&input.topic));
+        let after_cuts = cuts.and_then(|cuts| Some(cuts.0.last()?.partitions));
+        self.topology.partitions_behind(input).max(after_cuts.unwrap_or(0))
     }
 
     fn needs_outputs(&self) -> bool {
