@@ -67,6 +67,18 @@ def test_a_filter_on_op_takes_debeziums_changes_as_events(node: Node, _: Postgre
     expect_stop(node, "which a plugin takes as an event")
 
 
+def test_debeziums_tombstone_stays_an_event_after_a_restart(_: Node, _server: Postgres) -> None:
+    with Node() as node:
+        apply_copies(node, "r", {"inserts": builtin("filter", field="op", equals="c")})
+        produce(node, "r.in", [(1, envelope("c", 1)), (1, envelope("d", None))])
+        node.run("pipeline", "flush", "r")
+        node.stop()
+        node.start()
+        produce(node, "r.in", [(1, None)])
+        node.run("pipeline", "flush", "r")
+        expect(node, "r.inserts", {"1": envelope("c", 1)})
+
+
 @not_in_gate
 def test_a_column_of_a_captured_row_may_be_called_before(node: Node, server: Postgres) -> None:
     rows = "CREATE TABLE t (id int PRIMARY KEY, before int); INSERT INTO t VALUES (1, 1), (2, 1)"

@@ -132,7 +132,7 @@ impl Link {
             record,
             lines,
             out: Transformed::default(),
-            deleter: Deleter::new(&shared.spec.keys, index),
+            deleter: Deleter::new(shared, index),
             marks_rejected_rows: has_bit(shared.spec.keys.marks_rejected_rows, index),
             is_function: shared.spec.keys.piece.is_some_and(|piece| has_bit(piece.functions, index)),
             ticks: has_bit(shared.spec.keys.ticks, index),

@@ -171,6 +171,8 @@ pub(crate) struct StageShared {
     pub(crate) key_check: Option<Arc<KeyCheck>>,
     pub(crate) insert_checks: Vec<InsertCheck>,
     pub(crate) row_order: Option<Arc<RowOrder>>,
+    /// True once a plugin that spares captured changes has got one.
+    pub(crate) has_captured: Arc<std::sync::atomic::AtomicBool>,
     /// Reads the originals of a narrow shuffle, and has the node's budget.
     pub(super) backend: Option<StateBackend>,
     status: Mutex<MutableStatus>,
@@ -236,6 +238,7 @@ impl StageShared {
             key_check: None,
             insert_checks: Vec::new(),
             row_order: None,
+            has_captured: Arc::default(),
             backend: None,
             status: Mutex::new(status),
             warnings: Warnings::default(),

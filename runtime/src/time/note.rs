@@ -49,6 +49,9 @@ pub struct TimeNote {
     /// True if a stage writes the partition, and it has had a batch without a producer id. No stage writes those.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) anonymous: bool,
+    /// True if a filter of the stage has had a captured change, so that it takes a tombstone for a part of one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) captured: bool,
     /// Only of records whose producers' clocks may be unknown.
     #[serde(skip_serializing_if = "Lows::is_empty")]
     pub(crate) lows: Lows,

@@ -1,6 +1,7 @@
 //! Tells Debezium's changes from the plain rows of a table.
 
-use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use memchr::memmem::Finder;
 use millstream_description::TABLE_HEADER;
@@ -22,23 +23,36 @@ pub(super) enum Form {
 }
 
 /// Reads the records that one plugin gets, in their order.
-#[derive(Default)]
 pub(super) struct Forms {
     /// For the last record that had a value.
     was_captured: Option<bool>,
+    /// True once the stage has had a captured change. Its offsets keep this, because a tombstone can be the first record
+    /// after a restart.
+    has_captured: Arc<AtomicBool>,
 }
 
 impl Forms {
+    pub(super) fn new(has_captured: &Arc<AtomicBool>) -> Self {
+        Self { was_captured: None, has_captured: Arc::clone(has_captured) }
+    }
+
     pub(super) fn of(&mut self, record: RecordBody<'_>) -> Form {
         let (_, value, mut headers) = record.fields();
         let has_origin = headers
             .any(|header| header.key == TABLE_HEADER.as_bytes() || header.key.starts_with(DEBEZIUM_HEADERS));
         // A tombstone has no fields, but Debezium writes it right behind the change that it belongs to.
         let Some(value) = value else {
-            return if self.was_captured.unwrap_or(has_origin) { Form::OtherChange } else { Form::PlainRow };
+            let is_likely = || has_origin || self.has_captured.load(Ordering::Relaxed);
+            return if self.was_captured.unwrap_or_else(is_likely) {
+                Form::OtherChange
+            } else {
+                Form::PlainRow
+            };
         };
         let operation = operation(value, has_origin);
-        self.was_captured = Some(operation.is_some());
+        if self.was_captured.replace(operation.is_some()) != Some(true) && operation.is_some() {
+            self.has_captured.store(true, Ordering::Relaxed);
+        }
         match operation {
             None => Form::PlainRow,
             Some(r#""u""# | r#""d""#) => Form::Replacement,

@@ -10,7 +10,7 @@ use super::next_input;
 use crate::batch::{InputBatch, Span, put_body};
 use crate::outputs::{OutputRecord, Transformed};
 use crate::rejected_rows::is_rejected_row;
-use crate::stage::spec::KeyUse;
+use crate::stage::status::StageShared;
 use crate::stage::{Deletes, has_bit};
 use crate::state::{is_envelope, is_truncate};
 
@@ -32,7 +32,8 @@ pub(super) struct Deleter {
 }
 
 impl Deleter {
-    pub(super) fn new(keys: &KeyUse, index: usize) -> Self {
+    pub(super) fn new(shared: &StageShared, index: usize) -> Self {
+        let keys = &shared.spec.keys;
         let deletes = keys.deletes.get(index).copied().unwrap_or_default();
         let gets_results =
             matches!(deletes, Deletes::Checked | Deletes::Converted) && index >= keys.deleting_plugins;
@@ -40,7 +41,7 @@ impl Deleter {
             deletes,
             gets_results,
             is_compacted: keys.is_compacted,
-            forms: has_bit(keys.spares_changes, index).then(Forms::default),
+            forms: has_bit(keys.spares_changes, index).then(|| Forms::new(&shared.has_captured)),
             has_changed_keys: false,
             has_dropped: false,
         }

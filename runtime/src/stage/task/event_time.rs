@@ -110,6 +110,9 @@ impl StageShared {
         let Some(EventTime { flows, .. }) = &self.event_time else { return Ok(Vec::new()) };
         let named: Vec<_> = partitions.iter().map(|of| (Arc::clone(&of.topic), of.partition)).collect();
         let notes = flows.notes(&self.spec.group, &named).await.map_err(PortError::Unavailable)?;
+        if notes.iter().flatten().any(|note| note.captured) {
+            self.has_captured.store(true, std::sync::atomic::Ordering::Relaxed);
+        }
         Ok(partitions.iter().cloned().zip(notes.into_iter().map(Option::unwrap_or_default)).collect())
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use millstream_port::TopicPartition;
 use millstream_record::RecordBatch;
@@ -215,7 +216,8 @@ impl BatchProcessor {
             .state_of(partition.partition)
             .filter(|_| has_timers)
             .and_then(|state| state.first_event_timer());
-        Some(TimeNote { clock: clock.time(), live: clock.live_offset(), timer, ..note.clone() })
+        let captured = self.shared.has_captured.load(Ordering::Relaxed);
+        Some(TimeNote { clock: clock.time(), live: clock.live_offset(), timer, captured, ..note.clone() })
     }
 
     /// Commits the offsets of a state again if their time notes have changed and later stages wait for the change.
