@@ -134,7 +134,7 @@ impl<'k> Found<'k> {
             let of_name = self.names.iter().enumerate().map(|(place, own)| (likeness(own, name), at, place));
             pairs.extend(of_name.filter(|(likeness, ..)| *likeness > 0));
         }
-        // Of equally good namesakes, the one in the same place comes first.
+        // If two names match equally well, the column at the same position wins.
         pairs.sort_by_key(|&(likeness, at, place)| (Reverse(likeness), at != place));
         for (_, at, place) in pairs {
             if places[at].is_none() && !places.contains(&Some(place)) {
@@ -155,7 +155,7 @@ impl<'k> Found<'k> {
 }
 
 /// Grows with the steps at the end of two paths that are equal, like those of `after.shop.id` and `Shop.id`. It is 0
-/// unless they are namesakes. The planner compares names in the same way.
+/// if their last steps differ. The planner compares names in the same way.
 fn likeness(one: &str, other: &str) -> usize {
     let pairs = one.rsplit(['.', '/']).zip(other.rsplit(['.', '/']));
     2 * pairs.take_while(|(one, other)| one.eq_ignore_ascii_case(other)).count() + usize::from(one == other)

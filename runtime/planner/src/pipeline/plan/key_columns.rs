@@ -158,7 +158,7 @@ impl KeyColumns {
         }
     }
 
-    /// True if the other key has a better namesake of a column than the one in the same place.
+    /// True if the name of a column matches the other key better at another position than at its own.
     fn has_moved_names(&self, other: &Self) -> bool {
         self.names.iter().enumerate().any(|(at, name)| {
             let in_place = other.names.get(at).map_or(0, |other| likeness(name, other));
@@ -168,7 +168,7 @@ impl KeyColumns {
 }
 
 /// Grows with the steps at the end of two paths that are equal, like those of `after.shop.id` and `Shop.id`. It is 0
-/// unless they are namesakes. `builtin:rekey` compares names in the same way.
+/// if their last steps differ. `builtin:rekey` compares names in the same way.
 fn likeness(one: &str, other: &str) -> usize {
     let pairs = one.rsplit(['.', '/']).zip(other.rsplit(['.', '/']));
     2 * pairs.take_while(|(one, other)| one.eq_ignore_ascii_case(other)).count() + usize::from(one == other)
