@@ -57,6 +57,19 @@ def test_a_number_and_its_text_are_one_key_wherever_it_is_named(node):
 
 
 @not_in_gate
+def test_a_group_that_returns_with_another_type_keeps_its_key(node):
+    stages = {"rows": builtin("aggregate", by=["shop", "zip"], **COUNT)}
+    stages["top"] = builtin("top", by=["shop"], order=["n"], limit=1)
+    apply(node, "back", stages)
+    for sale in ({"shop": 7, "zip": "11"}, None, {"shop": "7", "zip": 11}):
+        send(node, "back.in", [(1, sale)])
+        node.run("pipeline", "flush", "back")
+    for topic, key in (("back.rows", '[7,"11"]'), ("back.top", "[7,1]")):
+        equal([key] * 3, [key for key, _ in node.records(topic)])
+    node.run("pipeline", "delete", "back")
+
+
+@not_in_gate
 def test_another_edition_rebuilds_the_totals(node):
     stages = {"rows": builtin("aggregate", by=["shop", "zip"], **COUNT)}
     stages["events"] = stages["rows"] | {"read": "events"}

@@ -3,6 +3,7 @@
 
 mod canonical;
 mod key_part;
+mod types;
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -16,6 +17,7 @@ use millstream_sdk::{Error, Expected, JsonFields, Record, Result, check_json_nes
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use sha2::{Digest as _, Sha256};
+pub use types::Types;
 
 /// A longer identity is replaced by its hash, so that it is a short key.
 const BYTES_MAX: usize = 200;

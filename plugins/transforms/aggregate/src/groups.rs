@@ -7,11 +7,10 @@ use std::num::NonZeroUsize;
 use millstream_sdk::prelude::*;
 use millstream_sdk::{JsonFields, find_byte};
 use millstream_value::search::is_equal;
-use record_identity::canonical;
+use record_identity::{Types, canonical};
 use serde_json::value::RawValue;
 
 use crate::config::GroupBy;
-use crate::types::Types;
 
 /// The value by which records are grouped.
 #[derive(Debug)]

@@ -33,7 +33,6 @@ mod number;
 mod summary;
 mod table;
 mod totals;
-mod types;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -50,11 +49,11 @@ use millstream_sdk::state::{Format, Value};
 use millstream_sdk::window::{Window, Windows};
 use millstream_sdk::{Expected, JsonFields};
 use moment::Moment;
+use record_identity::Types;
 use summary::Summary;
 use table::{Outcome, Table};
 use table_rows::{WORK, changed};
 use totals::Totals;
-use types::Types;
 
 /// Most bytes of a value in a store.
 const STORED_BYTES_MAX: usize = 1_000_000;
@@ -157,6 +156,7 @@ impl Transform for Aggregate {
         let expects_envelopes = paths.keys().any(|path| path.split(['.', '/']).any(|step| step == "after"));
         let table = Table::open(by.as_deref(), &summary, paths)?;
         let unused = open(if window.is_some() { TOTALS } else { WINDOWS })?;
+        let types = Types::open(by.iter().flatten().map(|field| field.path.as_str()))?;
         let made_with = MadeWith::open(by, window.is_some(), emit, unused)?;
         let memory = match window {
             Some(window) => Memory::Windows(Box::new(windows(window, &summary)?)),
@@ -168,7 +168,7 @@ impl Transform for Aggregate {
             expected: expected.into_values().collect(),
             key_names: groups.names().filter(|_| matches!(memory, Memory::Always(_))),
             groups,
-            types: record_identity::ignores_quotes().then(Types::open).transpose()?,
+            types,
             summary,
             memory,
             sets,
@@ -379,11 +379,7 @@ impl Aggregate {
                 self.put_row((record, at), group, None, totals.clone(), out)?;
             }
         }
-        let has_emptied = outcomes.iter().any(|(_, totals)| totals.is_none());
-        match &mut self.types {
-            Some(types) if has_emptied && !self.table.is_used()? => types.forget(),
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     /// Writes the results of a group and of its twin. While both exist, the text has a key of its own.

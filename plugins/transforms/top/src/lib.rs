@@ -17,7 +17,7 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::state::{Bytes, Value as _};
 use millstream_sdk::{Expected, JsonFields, JsonObject};
 use order::Criterion;
-use record_identity::{By, canonical, first_bits, key_part, sha256};
+use record_identity::{By, Types, canonical, first_bits, key_part, sha256};
 use serde::{Deserialize, Serialize};
 use table_rows::shuffle::{Change, Envelopes};
 use table_rows::{
@@ -56,6 +56,7 @@ struct Top {
     /// Those of `by`, and then those of `order`.
     fields: Vec<(usize, Expected)>,
     made_with: MadeWith,
+    types: Option<Types>,
     /// The values, by the prefix of their group and their place.
     sorted: State<Bytes>,
     /// The rows of a table, by their keys.
@@ -132,6 +133,7 @@ impl Transform for Top {
         Ok(Self {
             fields: fields.collect::<Result<_>>()?,
             made_with: MadeWith::open(&(&by, &order, limit, &rank))?,
+            types: Types::open(by.iter().map(String::as_str))?,
             key_names: Vec::from_iter(by.iter().chain([&rank]).cloned()).encode().map_err(Error::stop)?,
             by,
             order,
@@ -184,7 +186,7 @@ impl Top {
             true => Err(Error::reject("a field of `by` is an array or an object, which can't be a group")),
             false => Ok(canonical(json)?.into_owned()),
         });
-        let values = values.collect::<Result<Vec<_>>>()?;
+        let mut values = values.collect::<Result<Vec<_>>>()?;
         let name = format!("[{}]", Vec::from_iter(values.iter().map(|json| key_part(json))).join(","));
         let places = self.order.iter().zip(fields).map(|(criterion, json)| criterion.place(json));
         let mut place = places.collect::<Result<Vec<_>>>()?.concat();
@@ -194,6 +196,11 @@ impl Top {
             Some(_) => {}
             None => {
                 self.made_with.count(false, true)?;
+                if let Some(types) = &mut self.types {
+                    for (field, value) in values.iter_mut().enumerate() {
+                        types.convert(field, value, 0)?;
+                    }
+                }
                 self.groups.put(&name, Group { values, is_of_table: key.is_some(), ..Group::default() })?;
             }
         }

@@ -1,17 +1,20 @@
 //! Makes one group of `7` and `"7"`. The first such value of a field decides whether the partition writes them as texts.
 //!
-//! So a field with one type keeps that type in the results, and the key of a group never changes.
+//! So a field with one type keeps that type in the results. The decision outlasts the groups: one that returned with
+//! another key would also lie in another partition, and a join behind it could not order the two.
 
 use millstream_sdk::prelude::*;
-use record_identity::key_part;
 
-/// The name of the store, and its only key.
+use crate::{ignores_quotes, key_part};
+
 const TYPES: &str = "types";
 
 /// For each field of `by`: true if it has texts, once that is known.
 type AreTexts = Vec<Option<bool>>;
 
-pub(crate) struct Types {
+pub struct Types {
+    /// The key in the store. It names the fields, so that other fields don't inherit their types.
+    fields: String,
     store: State<AreTexts>,
     /// The stored value, and the number of the call that has read it.
     read: Option<(u64, AreTexts)>,
@@ -20,12 +23,17 @@ pub(crate) struct Types {
 }
 
 impl Types {
-    pub(crate) fn open() -> Result<Self> {
-        Ok(Self { store: State::open(TYPES)?, read: None, written_in: None })
+    /// Returns `None` in the first edition of the pipeline file, where `7` and `"7"` are two groups.
+    pub fn open<'p>(paths: impl IntoIterator<Item = &'p str>) -> Result<Option<Self>> {
+        if !ignores_quotes() {
+            return Ok(None);
+        }
+        let fields = serde_json::Value::from_iter(paths).to_string();
+        Ok(Some(Self { fields, store: State::open(TYPES)?, read: None, written_in: None }))
     }
 
     /// Gives the value of a field the field's type. It is canonical JSON, and ends `key`, from `start` on.
-    pub(crate) fn convert(&mut self, field: usize, key: &mut String, start: usize) -> Result<()> {
+    pub fn convert(&mut self, field: usize, key: &mut String, start: usize) -> Result<()> {
         let json = &key[start..];
         let is_text = json.starts_with('"');
         let has_other_form = if is_text { key_part(json).len() < json.len() } else { json != "null" };
@@ -42,17 +50,11 @@ impl Types {
         Ok(())
     }
 
-    /// Deletes the types, for a partition whose last row has left.
-    pub(crate) fn forget(&mut self) -> Result<()> {
-        (self.read, self.written_in) = (None, Some(self.store.call_number()));
-        self.store.delete(TYPES)
-    }
-
     fn has_texts(&mut self, field: usize, is_text: bool) -> Result<bool> {
         let call = self.store.call_number();
         let mut types = match self.read.take() {
             Some((read_in, types)) if read_in == call => types,
-            _ => self.store.get(TYPES)?.unwrap_or_default(),
+            _ => self.store.get(&self.fields)?.unwrap_or_default(),
         };
         if let Some(&Some(has_texts)) = types.get(field) {
             self.read = (self.written_in != Some(call)).then_some((call, types));
@@ -61,6 +63,6 @@ impl Types {
         types.resize(types.len().max(field + 1), None);
         types[field] = Some(is_text);
         self.written_in = Some(call);
-        self.store.put(TYPES, types).map(|()| is_text)
+        self.store.put(&self.fields, types).map(|()| is_text)
     }
 }
