@@ -88,6 +88,11 @@ def test_the_tutorial_prints_what_it_shows():
     assert follow(DOCS / "tutorial.md") > 20
 
 
+def test_the_concepts_print_what_they_show():
+    for name in ("events-and-tables", "keys", "time-and-state"):
+        assert follow(DOCS / f"concepts/{name}.md") > 3, name
+
+
 def test_the_readme_prints_what_it_shows():
     assert follow(ROOT / "README.md") > 0
 
