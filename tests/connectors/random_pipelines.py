@@ -7,8 +7,8 @@ A failure prints its seed and its file.
 import hmac
 import json
 import os
+import re
 import sqlite3
-import zlib
 from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -22,8 +22,9 @@ from captured import Row
 from changing_rows import builtin
 from checks import IS_GATE, equal, eventually, run_tests
 from node import Node, RequestError
+from partitioners import PARTITIONERS
 from plugin_files import PluginFiles
-from random_steps import draw
+from random_draws import draw
 
 # With more, each pipeline costs more CPU time; with fewer, loading the plugins does.
 PIPELINES_OF_A_NODE = 12
@@ -35,7 +36,7 @@ TURN_MS = 60_000
 SECRET = "the key of the pseudonyms"
 SETTINGS = {"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}
 SCHEMA = {"type": "record", "name": "Row", "fields": [{"name": name, "type": ["null", "long"]} for name in "ghx"]}
-COLUMNS = "k TEXT, t INT, n INT, g INT, h INT, x INT"
+COLUMNS = "k TEXT, t INT, n INT, g, h INT, x INT"
 # A node refuses a fifth export at a time.
 EXPORTS = Semaphore(4)
 
@@ -50,14 +51,6 @@ SERVICE = Service(negate)
 
 def pseudonym(text: str | None) -> str | None:
     return hmac.new(SECRET.encode(), text.encode(), "sha256").hexdigest() if text else None
-
-
-def fnv1a(key: bytes) -> int:
-    """Returns Sarama's hash of a key, which is signed, without its sign."""
-    number = 0x811C9DC5
-    for byte in key:
-        number = (number ^ byte) * 0x01000193 % 2**32
-    return min(number, 2**32 - number)
 
 
 def export(node: Node, topic: str) -> list[Row]:
@@ -94,8 +87,9 @@ class Case:
         keeps_rows = draft.has_envelopes and not draft.has_known_times and not draft.doubts
         self.omits_tombstones = keeps_rows and draft.happens(0.5)
         self.truncates = keeps_rows and "kind" in draft.topics[f"{draft.name}.input"]
-        self.hash = draft.chance.choice([None, None, None, None, zlib.crc32, fnv1a])
-        self.grows = draft.inputs["input"] == "table" and not draft.doubts and draft.happens(0.4)
+        self.hashes_of_keys = {name: draft.chance.choice(PARTITIONERS) for name in draft.inputs}
+        self.grows = not draft.doubts and draft.happens(0.3)
+        self.changes_partitioner = not draft.doubts and draft.happens(0.3)
         stages = {f"s{number}": stage for number, stage in enumerate(draft.stages)}
         declared: Row = {}
         pipeline: Row = {"pipeline": draft.name, "topics": draft.topics, "plugins": declared, "stages": stages}
@@ -111,7 +105,11 @@ class Case:
         share_of_files = draft.chance.choice([0, 0.5, 1])
         self.text = json.dumps(files.rewrite(pipeline, lambda: draft.happens(share_of_files)))
         self.hashes = {path: sha256 for path, sha256 in files.hashes.items() if path in self.text}
-        self.description = f"with {share_of_files:.0%} files, doubts {draft.doubts}\n{json.dumps(pipeline)}"
+        partitioners = {name: function.__name__ for name, function in self.hashes_of_keys.items()}
+        self.description = (
+            f"with {share_of_files:.0%} files, doubts {draft.doubts}, partitioners {partitioners}, "
+            f"grows: {self.grows}, changes the partitioner: {self.changes_partitioner}\n{json.dumps(pipeline)}"
+        )
 
     def attempt(self, action: Callable[["Case"], None]) -> None:
         try:
@@ -135,18 +133,24 @@ class Case:
             return
         # A look-up may see later changes or miss them, so its table changes only before the first record.
         if "fixed" in self.draft.inputs:
-            self.send("fixed", self.draw_changes("table"))
+            self.send("fixed", self.draw_changes("fixed"))
 
-    def draw_changes(self, kind: str) -> list[tuple[int, int, Row | None]]:
+    def partition(self, name: str, key: int) -> int:
+        partitions: int = self.draft.topics[f"{self.draft.name}.{name}"]["partitions"]
+        return self.hashes_of_keys[name](str(key).encode()) % partitions
+
+    def draw_changes(self, name: str) -> list[tuple[int, int, Row | None]]:
         """Returns keys, times and rows. Key 0 is hot, and so is group 1."""
         chance = self.draft.chance
         domains = {"g": [1, 1, 1, *range(5)], "h": range(3), "x": range(-9, 14)}
         changes = []
         for _ in range(CHANGES):
             key = chance.choice([0, chance.randrange(5), chance.randrange(KEYS), chance.randrange(KEYS)])
-            time = 100 * chance.randrange(15) + (0 if self.draft.has_ties_between_keys else key)
+            time = 100 * chance.randrange(15) + (
+                0 if self.draft.has_ties_between_partitions else self.partition(name, key)
+            )
             row = {name: None if self.draft.happens(0.15) else chance.choice(of) for name, of in domains.items()}
-            is_delete = kind != "events" and self.draft.happens(self.share_of_deletes)
+            is_delete = self.draft.inputs[name] != "events" and self.draft.happens(self.share_of_deletes)
             changes.append((key, time, None if is_delete else row))
         return sorted(changes, key=lambda change: change[1] + chance.random() * self.draft.disorder_ms)
 
@@ -156,8 +160,7 @@ class Case:
         for key, time, row in changes:
             record = {"key": str(key), "timestamp": PAST + self.turn * TURN_MS + time, "value": row}
             self.log.append((name, row is None, key, record["timestamp"], len(self.log), *map((row or {}).get, "ghx")))
-            if self.hash:
-                record["partition"] = self.hash(str(key).encode()) % self.draft.topics[topic]["partitions"]
+            record["partition"] = self.partition(name, key)
             if name == "input" and self.draft.has_envelopes:
                 envelope = {"op": "u" if row else "d", "before": None, "after": row, "source": {"table": name}}
                 records += [record | {"value": envelope}] + ([] if row or self.omits_tombstones else [record])
@@ -185,8 +188,10 @@ class Case:
         if self.truncates and self.turn == 2:
             self.truncate()
         for name, kind in self.draft.inputs.items():
+            if self.changes_partitioner and self.turn == 2 and kind == "events":
+                self.hashes_of_keys[name] = self.draft.chance.choice(PARTITIONERS)
             if name != "fixed":
-                self.send(name, self.draw_changes(kind))
+                self.send(name, self.draw_changes(name))
 
     def expected(self) -> list[tuple[Any, ...]]:
         with closing(sqlite3.connect(":memory:")) as judge:
@@ -215,7 +220,11 @@ class Case:
             value = json.loads(record["value"] or "null")
             assert isinstance(value, dict), f"this result is not a row: {record}"
             time = record["timestamp"] if self.draft.has_known_times else None
-            rows.append((record["key"], time, *(value.get(name, "missing") for name in "ghx")))
+            key = record["key"]
+            if self.draft.has_mixed_types and key.startswith("["):
+                # Each partition writes such a field with the type that it has seen first.
+                key = re.sub(r'"(-?[1-9]\d*|0)"', r"\1", key)
+            rows.append((key, time, *(value.get(name, "missing") for name in "ghx")))
         return rows
 
     def compare(self) -> None:
@@ -240,7 +249,9 @@ class Case:
         state = json.loads(self.node.request("GET", f"state?pipeline={self.draft.name}"))
         keys = sum(partition["keys"] for partition in state["partitions"])
         # A partition must remember the last TRUNCATE, because older rows can still arrive from other partitions.
-        for store in (store for store in state.get("stores", []) if self.truncates and store.endswith(".truncate")):
+        # It also remembers the types of its groups, so that they return with their old keys.
+        lasting = ("types", ".truncate") if self.truncates else ("types",)
+        for store in (store for store in state.get("stores", []) if store.endswith(lasting)):
             for stage in {partition["stage"] for partition in state["partitions"]}:
                 marks = self.node.request("GET", f"pipelines/{self.draft.name}/stages/{stage}/state/{store}")
                 keys -= len({mark["partition"] for mark in json.loads(marks)["entries"]})

@@ -1,18 +1,17 @@
-"""Draws pipelines from all transforms. Each step is written twice: as plugins, and as SQL.
+"""The steps of random pipelines. Each is written twice: as plugins, and as SQL.
 
 A query reads the table `rows` of the step before it. A row has the key `k`, the timestamp `t`, its number `n` in the
-input, and the fields `g`, `h` and `x`, which are integers or null.
+input, and the fields `g`, `h` and `x`, which are integers or null between two steps.
 """
 
 import random
-from collections.abc import Callable
 from typing import Any
 
 from captured import Row
 from changing_rows import builtin
 
 COLUMNS = "ktnghx"
-GROUPS: list[list[str]] = [["g"], ["h"], ["g", "h"], ["k"], []]
+GROUPS: list[list[str]] = [["g"], ["h"], ["g", "h"], ["h", "g"], ["k"], []]
 KEPT = {"retention.ms": "-1"}
 COMPACTED = {"cleanup.policy": "compact"}
 
@@ -48,13 +47,15 @@ class Draft:
         self.kind = self.chance.choice(["events", "table"])
         self.has_envelopes = self.kind == "table" and self.happens(0.35)
         self.disorder_ms = self.chance.choice([0, 0, 300])
-        self.has_ties_between_keys = self.happens(0.5)
         self.has_known_times = True
         self.has_input_order = True
         self.has_input_records = True
         self.may_have_composite_keys = False
+        self.has_mixed_types = False
         self.stage_has_state = False
         self.output = self.input("input", self.kind)
+        # Different keys of one partition always have ties, whose only right winner is the first record.
+        self.has_ties_between_partitions = self.topics[self.output]["partitions"] > 1 and self.happens(0.4)
         self.begin_stage()
 
     def happens(self, probability: float) -> bool:
@@ -124,12 +125,11 @@ class Draft:
 
     def has_order(self, by: list[str]) -> bool:
         """Returns true if `t, n` is the only right order within a group. Ties between partitions have none."""
-        return self.has_input_order and (by == ["k"] or not self.has_ties_between_keys)
+        return self.has_input_order and (by == ["k"] or not self.has_ties_between_partitions)
 
     def has_origin_order(self) -> bool:
         """Returns true if records with equal times come from one partition of the input, wherever they are now."""
-        is_whole = self.topics[f"{self.name}.input"]["partitions"] == 1
-        return self.has_input_records and (is_whole or not self.has_ties_between_keys)
+        return self.has_input_records and not self.has_ties_between_partitions
 
 
 def filter_rows(draft: Draft) -> None:
@@ -301,25 +301,25 @@ def aggregate(draft: Draft, by: list[str], **window: Any) -> None:
     draft.select(f"rows GROUP BY {', '.join(group) or 'NULL'}", k=key_of(by), **queries)
 
 
-def totals(draft: Draft) -> None:
-    aggregate(draft, draft.chance.choice(GROUPS))
+def totals(draft: Draft, by: list[str] | None = None) -> None:
+    aggregate(draft, by or draft.chance.choice(GROUPS))
     draft.writes_table()
 
 
-def windows(draft: Draft) -> None:
+def windows(draft: Draft, by: list[str] | None = None) -> None:
     window = draft.chance.choice(["200ms", "200ms", {"hopping": "400ms", "every": "200ms"}, {"session": "150ms"}])
     draft.select(n="row_number() OVER (ORDER BY t, n)", t="t" if "session" in window else "t / 200 * 200 + 199")
     if "hopping" in window:
         draft.select("rows, json_each('[0, 200]')", t="t + value")
     emit = "change" if draft.happens(0.1) else "close"
-    aggregate(draft, draft.chance.choice(GROUPS), window=window, emit=emit)
+    aggregate(draft, by or draft.chance.choice(GROUPS), window=window, emit=emit)
     draft.kind = "updates" if emit == "change" else "events"
     draft.has_input_order = draft.has_input_records = False
     draft.has_known_times &= "session" not in window
 
 
-def top(draft: Draft) -> None:
-    by = draft.chance.choice([["g"], []])
+def top(draft: Draft, by: list[str] | None = None) -> None:
+    by = by or draft.chance.choice([["g"], []])
     limit = draft.chance.choice([1, 3, 20])
     draft.add_with_state(builtin("top", by=by, order=[{"desc": "x"}, "g"], limit=limit, **{"as": "h"}))
     draft.select(h=f"row_number() OVER (PARTITION BY {key_of(by)} ORDER BY x DESC NULLS LAST, g NULLS LAST)")
@@ -341,14 +341,14 @@ def pass_first(draft: Draft, plugin: Row, by: list[str], span: str, limit: int) 
         # Any of the records with the same time may win, so only what they have in common is kept.
         lost = {column: "1" for column in "ghx" if column not in by}
         program = " | ".join(f".{column} = 1" for column in lost)
-        draft.add(jq(program if by == ["k"] else f"{program} | emit({{key: (.g | tojson)}})"))
+        draft.add(jq(program if by == ["k"] else f"{program} | emit({{key: (.g | tostring)}})"))
         draft.select(k=key_of(by[:1]), **lost)
     draft.has_input_records &= has_one_winner
     draft.has_input_order = draft.has_order(by) and (order == "key" or by == ["k"])
 
 
-def dedupe(draft: Draft) -> None:
-    by = draft.chance.choice([["k"], ["g"], ["g", "h"]])
+def dedupe(draft: Draft, by: list[str] | None = None) -> None:
+    by = by or draft.chance.choice([["k"], ["g"], ["g", "h"]])
     group = key_of(by)
     following = f"SELECT min(t) FROM rows WHERE {group} = name AND t >= time + 300"
     passed = f"""WITH RECURSIVE passed (name, time) AS (SELECT {group}, min(t) FROM rows GROUP BY 1
@@ -357,8 +357,9 @@ def dedupe(draft: Draft) -> None:
     pass_first(draft, builtin("dedupe", within="300ms"), by, "t", 1)
 
 
-def throttle(draft: Draft) -> None:
-    pass_first(draft, builtin("throttle", limit=2, per="500ms"), draft.chance.choice([["k"], ["g"]]), "t / 500", 2)
+def throttle(draft: Draft, by: list[str] | None = None) -> None:
+    by = by or draft.chance.choice([["k"], ["g"]])
+    pass_first(draft, builtin("throttle", limit=2, per="500ms"), by, "t / 500", 2)
 
 
 def select_pairs(draft: Draft, other: str, condition: str, unmatched: list[str]) -> None:
@@ -380,44 +381,11 @@ def join_tables(draft: Draft) -> None:
     draft.writes_table()
 
 
-def join_totals(draft: Draft) -> None:
-    """Joins two totals of the same rows. Their keys have `g` in another type, and the columns in any order."""
-    # Each has the filter that writes `g`, the one that reads it, its type in a query, and its value in the key.
-    spellings = [
-        (".g", ".", "bigint", "g"),
-        (r'"é \(.g)"', ".[2:] | tonumber", "text", "'é ' || g"),
-        (".g + 0.5", ". - 0.5", "numeric", "g + 0.5"),
-    ]
-    if draft.edition > 1:
-        spellings += 2 * [("if (.x // 0) % 2 == 0 then .g else .g | tostring end", "tonumber", "bigint", "g")]
-    write, read, column_type, value = draft.chance.choice(spellings)
-    draft.add(jq(f".g //= 9 | {{g: ({write}), h: (.h // 9), x}}"))
-    draft.select(g="coalesce(g, 9)", h="coalesce(h, 9)")
-    source = draft.begin_stage()["from"]
-    first, second = (draft.chance.sample(["g", "h"], 2) for _ in range(2))
-    draft.stages[-1]["plugins"].append(builtin("aggregate", by=first, values={"x": {"sum": "x"}}))
-    counts = draft.topic(f"counts{len(draft.stages)}", config=COMPACTED)
-    if draft.happens(0.5):
-        draft.topics[source]["columns"] = f"g {column_type}, h bigint, x bigint"
-        work = {"sql": f'SELECT {", ".join(second)}, count(*) AS n FROM "{source}" GROUP BY 1, 2'}
-    else:
-        work = {"from": source, "plugins": [builtin("aggregate", by=second, values={"n": "count"})]}
-    draft.stages.append(work | {"to": counts})
-    draft.add_join(counts)
-    draft.may_have_composite_keys = True
-    draft.add(jq(f"{{g: (.a.g | {read}), h: .b.h, x: (.a.x + 100 * .b.n)}}"))
-    key = key_of([value if column == "g" else column for column in first])
-    draft.select("rows GROUP BY g, h", k=key, x="coalesce(sum(x), 0) + 100 * count(*)")
-    draft.writes_table()
-
-
 def join_by_time(draft: Draft, other: str, **config: Any) -> None:
     draft.add_join(other, **config)
     draft.wait_for_time()
-    if draft.happens(0.85):
+    if draft.happens(0.5):
         draft.stages[-1]["by"] = "$key"
-    elif draft.edition == 1:
-        draft.doubts.append("a join of events without `by`")
 
 
 def join_events(draft: Draft) -> None:
@@ -433,44 +401,3 @@ def join_as_of(draft: Draft) -> None:
     latest = "SELECT n FROM log WHERE topic = 'rates' AND k = a.k AND t <= a.t ORDER BY t DESC, n DESC LIMIT 1"
     select_pairs(draft, "rates", f"b.n = ({latest})", unmatched)
     draft.loses_rows()
-
-
-Step = Callable[[Draft], None]
-
-FOR_BOTH: list[Step] = [filter_rows, compute, mask, pseudonymize, sample, csv_lines, parse, avro, enrich, ask]
-FOR_BOTH += [filter_rows, top, top, totals, totals, totals, sql_stage, join_totals, join_totals]
-BY_TIME: list[Step] = [windows, windows, dedupe, throttle, join_events, join_as_of]
-RIGHT: dict[str, list[Step]] = {
-    "events": [*FOR_BOTH, *BY_TIME, *BY_TIME, rekey, rekey, rekey, split, access_log],
-    "table": [*FOR_BOTH, totals, totals, join_tables, join_tables, join_tables, join_tables],
-    "updates": [],
-}
-WRONG: dict[str, list[Step]] = {
-    "events": [join_tables],
-    "table": [*BY_TIME, rekey, rekey, rekey, split, access_log, regroup],
-    "updates": [filter_rows, totals, totals, top, join_tables],
-}
-
-
-def draw(seed: int) -> Draft:
-    draft = Draft(seed)
-    if draft.has_envelopes:
-        draft.add(jq(".after"))
-    steps_left = draft.chance.randint(2, 4)
-    # A second mistake would hide the first. But updates have no right answer, so a step that needs rows must follow.
-    while (steps_left > 0 and not draft.doubts) or draft.kind == "updates":
-        is_wrong = draft.happens({"events": 0.01, "table": 0.1, "updates": 1}[draft.kind])
-        step = draft.chance.choice((WRONG if is_wrong else RIGHT)[draft.kind])
-        if is_wrong:
-            draft.doubts.append(f"{step.__name__} of {draft.kind}")
-        elif step in BY_TIME and not draft.has_known_times:
-            continue
-        if draft.happens(0.15) and draft.kind == "table" and step not in BY_TIME:
-            draft.begin_stage()["read"] = "table"
-        step(draft)
-        steps_left -= 1
-    draft.topics[draft.output]["config"] = COMPACTED if draft.kind == "table" else KEPT
-    first = draft.stages[0]
-    if draft.inputs["input"] == "events" and isinstance(first["from"], str) and draft.happens(0.3):
-        first["time"] = "at"
-    return draft
