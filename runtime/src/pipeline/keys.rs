@@ -9,6 +9,7 @@ use super::flow::fills_table;
 use super::ordered::{copied_rows, ordered_rows, shuffles_rows_at};
 use crate::partitioner::fnv1a;
 use crate::stage::{Deletes, KeyUse, PieceUse};
+use crate::state::CheckedKeys;
 use millstream_planner::pipeline::order::{bits, numbering_of, readers};
 use millstream_planner::pipeline::spec::{PipelineSpec, PluginUse, Repartition, StageDefinition};
 use millstream_planner::stage::Position;
@@ -38,6 +39,7 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
         keys.is_always_hashed |= (plugin.keys == Keys::Hashed && spec.level > 1)
             || matches!(plugin.groups, Some(Groups::Equal(_)));
     }
+    keys.checked_keys = checked_keys(stage);
     keys.spares_changes = bits(stage.plugins.iter().map(|used| used.step.spares_changes));
     keys.feeds_copy = stage.reading.stated.is_none() && feeds_copy(spec, stage, &mut BTreeSet::new());
     keys.copied_rows = copied_rows(spec, stage, &mut BTreeSet::new()).filter(|_| keys.is_planned);
@@ -75,6 +77,32 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
         });
     }
     keys
+}
+
+/// Returns `None` if no state is known to be kept by key, or if our own shuffle has placed the keys.
+fn checked_keys(stage: &StageDefinition) -> Option<CheckedKeys> {
+    // A check stage is no part of the file, and no release with the legacy rules had one.
+    if stage.reading.rules.is_legacy() && !stage.is_check() {
+        return None;
+    }
+    if stage.checks_inserts() && stage.from.len() == 1 {
+        return Some(CheckedKeys::OfInput);
+    }
+    let is_shuffled = stage.piece.is_some() || stage.repartition == Some(Repartition::Reader);
+    let at = stage
+        .descriptions()
+        .position(|plugin| plugin.groups == Some(Groups::Key))
+        .filter(|_| !is_shuffled)?;
+    let before = || stage.descriptions().take(at);
+    Some(if before().any(|plugin| plugin.changes_keys()) {
+        CheckedKeys::AsGiven
+    } else if before().all(|plugin| plugin.keeps_records) {
+        CheckedKeys::OfInput
+    } else if before().any(|plugin| plugin.keys == Keys::Converted) {
+        CheckedKeys::BeforeConversion
+    } else {
+        CheckedKeys::AsGiven
+    })
 }
 
 /// A table has no outdated version of a rejected row, whoever reads it.

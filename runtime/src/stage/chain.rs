@@ -35,7 +35,9 @@ use crate::plugin::{
     CallUsage, Instance, InstanceConfig, InstanceUsage, Plugin, PluginError, StartError, VersionUsage,
 };
 use crate::stage::{Numbering, has_bit};
-use crate::state::{KeyCheck, StageStates, StateCall, StateChanges, timers_of};
+use crate::state::{
+    KeyCheck, KeyPlaces, PartitionState, StageStates, StateCall, StateChanges, StateError, timers_of,
+};
 use crate::time::TimeField;
 
 /// The output of a timer or a query that is further ahead of the node's clock gets the present time.
@@ -69,6 +71,7 @@ pub(crate) struct Chain {
     /// The index of the plugin that keeps state, and the state of the stage's partitions.
     states: Option<(usize, Arc<StageStates>)>,
     key_check: Option<Arc<KeyCheck>>,
+    key_places: Option<Arc<KeyPlaces>>,
     phases: Option<phases::Phases>,
     /// The changes of the last batch, until it is appended.
     pub(super) changes: Option<StateChanges>,
@@ -235,6 +238,7 @@ impl Chain {
             timers_ms: None,
             states: with_state.zip(shared.states.clone()),
             key_check: shared.key_check.clone(),
+            key_places: shared.key_places.clone(),
             phases: phases::Phases::of(shared),
             changes: None,
             record_calls: CallSize::default(),
@@ -384,10 +388,8 @@ impl Chain {
             link.lines.begin(current);
             let states = self.states.as_ref().filter(|(with_state, _)| *with_state == index);
             if let Some((_, states)) = states {
-                let Some(state) = states.of(input.partition) else {
-                    let reason = format!("partition {} is not open", input.partition);
-                    return Err((index, PluginError::State { reason }));
-                };
+                let state = checked_state(states, self.key_places.as_deref(), input, current).await;
+                let state = state.map_err(|error| (index, error))?;
                 if let Err(error) = link.instance.check_formats(&state.formats()) {
                     return Err((index, PluginError::Stop(error.to_string())));
                 }
@@ -499,6 +501,23 @@ pub(super) fn lineage(input: &InputBatch, index: u32) -> Lineage {
     match input.lineage.get(index as usize) {
         Some(lineage) => *lineage,
         None => Lineage { origin: index, topic: None, partition: None },
+    }
+}
+
+/// Returns the state of a batch's partition, if the keys of its records belong there.
+async fn checked_state(
+    states: &StageStates,
+    places: Option<&KeyPlaces>,
+    input: &InputBatch,
+    current: &InputBatch,
+) -> Result<Arc<PartitionState>, PluginError> {
+    let closed = || PluginError::State { reason: format!("partition {} is not open", input.partition) };
+    let state = states.of(input.partition).ok_or_else(closed)?;
+    let Some(places) = places else { return Ok(state) };
+    match places.check(input, current, &state).await {
+        Ok(()) => Ok(state),
+        Err(StateError::Fatal(reason)) => Err(PluginError::Stop(reason)),
+        Err(error) => Err(PluginError::State { reason: error.to_string() }),
     }
 }
 

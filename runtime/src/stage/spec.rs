@@ -127,6 +127,8 @@ pub struct KeyUse {
     pub is_always_hashed: bool,
     /// True if a plugin is known to keep state by the keys of its records. Other plugins show it by what they store.
     pub has_state_by_key: bool,
+    /// Set if the partition of each key that reaches that state is checked.
+    pub checked_keys: Option<crate::state::CheckedKeys>,
     /// The `edition` of its pipeline's file, unless that is the first.
     pub edition: Option<u8>,
     /// Places the outputs. The writer of a repartition topic has that of the producers if its reader had state before.
@@ -328,6 +330,7 @@ impl StageSpec {
         let mut check =
             KeyCheck::new(backend.clone(), Arc::clone(clock), inputs, &self.tables, keys_from, by_key);
         check.is_before_shuffle = self.to.iter().any(|topic| topic.starts_with(REPARTITION_PREFIX));
+        check.skips_input = self.keys.checked_keys.is_some();
         check.refuses_merged_keys = self.keys.is_planned && keys_from == KeysFrom::Plugin;
         check
     }
@@ -341,7 +344,8 @@ impl StageSpec {
             false if self.to.is_empty() => Protects::OtherStages,
             false => Protects::Outputs,
         };
-        inputs.map(|input| InsertCheck::new(backend, clock, input, protects)).collect()
+        let has_exact_places = self.keys.checked_keys.is_some() && self.from.len() == 1;
+        inputs.map(|input| InsertCheck::new(backend, clock, input, protects, has_exact_places)).collect()
     }
 
     fn principal(&self, plugin: Option<&StagePlugin>) -> String {

@@ -28,7 +28,7 @@ use crate::plugin::{
     Capabilities, CpuAccount, CpuAccounts, InstanceConfig, LineOrigin, PipelinePrefixes, PluginError,
     PluginLog, PluginLogs, PluginMetrics, PluginUsage,
 };
-use crate::state::{InsertCheck, KeyCheck, RowOrder, StageStates, StateBackend};
+use crate::state::{InsertCheck, KeyCheck, KeyPlaces, RowOrder, StageStates, StateBackend};
 use crate::time::Flows;
 
 /// The state of a stage.
@@ -169,6 +169,7 @@ pub(crate) struct StageShared {
     pub(crate) event_time: Option<EventTime>,
     /// Set together with `states`.
     pub(crate) key_check: Option<Arc<KeyCheck>>,
+    pub(crate) key_places: Option<Arc<KeyPlaces>>,
     pub(crate) insert_checks: Vec<InsertCheck>,
     pub(crate) row_order: Option<Arc<RowOrder>>,
     /// True once a plugin that spares captured changes has got one.
@@ -236,6 +237,7 @@ impl StageShared {
             states: None,
             event_time: None,
             key_check: None,
+            key_places: None,
             insert_checks: Vec::new(),
             row_order: None,
             has_captured: Arc::default(),
@@ -270,6 +272,14 @@ impl StageShared {
             check.offsets =
                 self.event_time.as_ref().map(|of| (Arc::clone(&of.flows), self.spec.group.clone()));
             check.cuts = cuts;
+            self.key_places = self.spec.keys.checked_keys.map(|checked| {
+                let (clock, inputs) = (Arc::clone(&self.clock), self.spec.from.clone());
+                let mut places = KeyPlaces::new(backend.clone(), clock, inputs, checked);
+                (places.offsets, places.cuts) = (check.offsets.clone(), check.cuts.clone());
+                places.is_before_shuffle = check.is_before_shuffle || self.spec.keys.only_inserts != 0;
+                places.stops_at_limit = self.spec.keys.edition.is_some();
+                Arc::new(places)
+            });
             self.key_check = Some(Arc::new(check));
             self.insert_checks = self.spec.insert_checks(backend, &self.clock);
             let (backend, clock) = (backend.clone(), Arc::clone(&self.clock));
@@ -499,6 +509,7 @@ impl StageShared {
         let (mut warnings, refuted_warnings) = self.warnings.list(&deployment.plugins);
         warnings.extend(deployment.plugins.iter().filter_map(|plugin| self.call_warning(plugin)));
         warnings.extend(self.key_check.as_ref().and_then(|check| check.warning()));
+        warnings.extend(self.key_places.as_ref().and_then(|places| places.warning()));
         warnings.extend(self.insert_checks.iter().filter_map(InsertCheck::warning));
         warnings.extend(self.states.as_ref().and_then(|states| states.warning()));
         warnings

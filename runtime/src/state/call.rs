@@ -13,6 +13,7 @@ use super::changes::Changes;
 use super::check_store;
 use super::entry::Entry;
 use super::key::{append_key, is_of_host, range_of, within};
+use super::local_store::StoreSize;
 use super::lookup::Lookup;
 use super::partition::{PartitionState, format_key, put_event_time};
 use super::scan::SCAN_BYTES_MAX;
@@ -60,6 +61,8 @@ pub(crate) struct StateCall {
     state: Arc<PartitionState>,
     changes: Changes,
     now_ms: i64,
+    /// The part of the state that does not count for the limits.
+    claims: StoreSize,
     keys_max: u64,
     bytes_max: u64,
     /// Bytes that one answer may have.
@@ -167,10 +170,12 @@ impl StateCall {
         now_ms: i64,
     ) -> Self {
         let StateChanges { state, changes, .. } = StateChanges::without_timers(state, input);
+        let claims = state.ledger.lock().size;
         Self {
             state,
             changes,
             now_ms,
+            claims,
             keys_max: limits.state_keys_max,
             bytes_max: limits.state_bytes_max,
             answer_bytes_max: usize::try_from(limits.memory_bytes_max).unwrap_or(usize::MAX),
@@ -371,11 +376,11 @@ impl StateCall {
             return Ok(());
         }
         let layers = [changes, &self.changes];
-        let most = self.state.size_at_most(&layers)?;
+        let most = self.state.size_at_most(&layers)?.without(self.claims);
         if most.keys <= self.keys_max && most.bytes <= self.bytes_max {
             return Ok(());
         }
-        let size = self.state.size_with(&layers)?;
+        let size = self.state.size_with(&layers)?.without(self.claims);
         let full = |what: &str, max: u64, limit: &str| {
             Err(CallError::Full(format!(
                 "no room in store {store:?}: the state of a partition has {max} {what} at most ({limit})"

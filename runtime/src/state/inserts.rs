@@ -17,10 +17,10 @@ use super::changelog;
 use super::changes::Changes;
 use super::entry::Entry;
 use super::key::{INSERTED, KEYS_BEFORE, key_of};
-use super::key_check::{KeyCheck, KeysFrom};
 use super::local_store::StateBackend;
 use super::lookup::Lookup;
 use super::partition::PartitionState;
+use super::sampling::{KeyCheck, KeysFrom};
 use crate::batch::{InputBatch, UNCOMPRESSED_BYTES_MAX};
 use crate::clock::SharedClock;
 
@@ -71,11 +71,12 @@ impl InsertCheck {
         clock: &SharedClock,
         input: Changelog,
         protects: Protects,
+        has_exact_places: bool,
     ) -> Self {
         let topics = vec![Arc::clone(&input.topic)];
         let mut places =
             KeyCheck::new(backend.clone(), Arc::clone(clock), topics, &[], KeysFrom::Producers, true);
-        places.is_before_shuffle = true;
+        (places.is_before_shuffle, places.skips_input) = (true, has_exact_places);
         Self { input, logs: Arc::clone(&backend.changelogs), places, protects }
     }
 

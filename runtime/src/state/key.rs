@@ -14,6 +14,8 @@ pub const COMPLETE_FROM: &[u8] = b"@meta/complete-from";
 pub(super) const INSERTED: &str = "@inserted";
 /// For each input of a stage that takes only inserts, the offset before which the state has all keys, as decimal text.
 pub(super) const KEYS_BEFORE: &str = "@keys-before";
+/// The keys that belong to the partition: see [`key_places`](super::key_places).
+pub(super) const PLACED: &str = "@placed";
 /// The formats of the values that a store has had. Keys are `STORE/FORMAT`.
 pub(super) const FORMATS: &str = "@format";
 

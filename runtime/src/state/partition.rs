@@ -25,6 +25,7 @@ use super::changes::Changes;
 use super::copy::LocalCopy;
 use super::entry::Entry;
 use super::key::{COMPLETE_FROM, EVENT_TIME, FORMATS, begins_store, behind_all, is_of_host, range_of};
+use super::key_places::Ledger;
 use super::local_store::StoreSize;
 use super::lookup::Lookup;
 use super::prefix_limit::{growth, lack_of_room};
@@ -43,6 +44,8 @@ pub(crate) struct PartitionState {
     /// By the names of their stores.
     pub(super) tables: BTreeMap<String, Table>,
     pub(super) snapshots: Snapshots,
+    /// It is locked before the memory.
+    pub(super) ledger: parking_lot::Mutex<Ledger>,
     /// The number of the last unit whose commit is confirmed.
     confirmed: AtomicU64,
     /// Memory of the changes that were sent since the end of the changelog was last noted.
@@ -125,6 +128,7 @@ impl PartitionState {
             memory,
             tables,
             snapshots: Snapshots::default(),
+            ledger: parking_lot::Mutex::default(),
             confirmed: AtomicU64::new(0),
             sent_bytes: AtomicUsize::new(0),
             has_slices: AtomicBool::new(false),

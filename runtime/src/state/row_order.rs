@@ -13,10 +13,10 @@ use millstream_port::{Changelog, StateError};
 use millstream_record::Headers;
 use tokio::sync::Mutex;
 
-use super::key_check::shown;
-use super::key_sample::KEYS_MAX;
-use super::key_survey::{Progress, READ_TIME_MAX, read};
+use super::key_places::shown;
 use super::local_store::StateBackend;
+use super::sampling::KEYS_MAX;
+use super::side_read::{Progress, READ_TIME_MAX, read};
 use super::table_rows::is_envelope;
 use crate::batch::InputBatch;
 use crate::partitioner::Partitioner;

@@ -21,7 +21,7 @@ use super::copies::Copies;
 use super::copy::LocalCopy;
 use super::entry::Entry;
 use super::key::behind_all;
-use super::key_survey::{Progress, read};
+use super::side_read::{Progress, read};
 use super::table_part::TablePart;
 use super::table_rows;
 

@@ -130,6 +130,11 @@ pub trait Flows: Send + Sync + 'static {
         partitions: &'a [(Arc<str>, i32)],
     ) -> BoxFuture<'a, Result<Vec<Option<TimeNote>>, String>>;
 
+    /// Returns the topic that has the records of an input. A build has its own for those that it writes.
+    fn stored_topic(&self, input: &Arc<str>) -> Arc<str> {
+        Arc::clone(input)
+    }
+
     /// Returns the number of the flush that waits for a stage to close its windows.
     fn flush(&self, pipeline: &str, stage: &str) -> Option<u64>;
 

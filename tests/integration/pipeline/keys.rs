@@ -187,25 +187,21 @@ fn a_partitioner_of_the_producer_works_until_a_key_is_in_two_partitions() {
 }
 
 #[test]
-fn a_stage_warns_if_it_has_too_many_keys_of_an_unknown_partitioner() {
+fn a_large_topic_of_an_unknown_partitioner_is_checked_to_its_end() {
     let node = start(COUNT);
     let value = json!({"padding": "x".repeat(30_000)}).to_string();
-    let send = |ids: Range<i32>| {
-        send_all(&node, "in", CRC32, ids.map(|id| (format!("c{id}"), value.clone(), Some(0))));
+    let send = |ids: Range<i32>, partition| {
+        send_all(&node, "in", CRC32, ids.map(|id| (format!("c{id}"), value.clone(), Some(partition))));
     };
-    let warnings = || stage_of(&status(&node), "s")["warnings"].to_string();
-    send(0..20);
-    check_counts(&node, 20, 1);
-    assert!(!warnings().contains("can't check"), "{}", warnings());
-    send(20..100);
+    send(0..100, 0);
     check_counts(&node, 100, 1);
-    send(100..101);
+    send(100..101, 0);
     check_counts(&node, 101, 1);
-    assert!(
-        until(|| warnings().contains("can't check that each key of in is in only one partition")),
-        "{}",
-        warnings()
-    );
+    let warnings = stage_of(&status(&node), "s")["warnings"].to_string();
+    assert!(!warnings.contains("can't check"), "{warnings}");
+    send(99..100, 1);
+    check_stops(&node, "by: $key");
+    assert_eq!(stored(&node, "out"), 101);
 }
 
 #[test]

@@ -146,6 +146,10 @@ impl Flows for Controls {
         Box::pin(async move { self.flows.notes(group, &hidden).await })
     }
 
+    fn stored_topic(&self, input: &Arc<str>) -> Arc<str> {
+        self.hide(input)
+    }
+
     fn flush(&self, _pipeline: &str, _stage: &str) -> Option<u64> {
         None
     }

@@ -32,6 +32,9 @@ impl BatchProcessor {
         let Some(state) = self.state_of(input.partition) else {
             return Err(Halt::NoRoom(format!("the state of partition {} is not open", input.partition)));
         };
+        if let Some(places) = shared.key_places.as_ref().filter(|_| shared.spec.from.len() == 1) {
+            places.check(&input, &input, &state).await.map_err(halt)?;
+        }
         let keys = check.check(&state, &input).await.map_err(halt)?;
         let keys = self.with_room(input.partition, keys).await?;
         self.unit.change_state(keys);

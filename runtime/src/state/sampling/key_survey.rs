@@ -6,27 +6,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use millstream_port::{Changelog, ChangelogPart, Changelogs, StateError};
-use millstream_record::{Record, RecordBatch, RecordIter};
+use millstream_port::{Changelog, Changelogs, StateError};
 
-use super::changelog::{Form, decode};
-use super::changes::Changes;
-use super::key::is_of_host;
 use super::key_sample::{KeyPlace, KeySample, SampledTopic};
-use super::timer::{Timer, TimerClock};
-use crate::batch::UNCOMPRESSED_BYTES_MAX;
 use crate::partitioner::Partitioner;
+use crate::state::changelog::{Form, decode};
+use crate::state::changes::Changes;
+use crate::state::key::is_of_host;
+use crate::state::side_read::{BYTES_MAX, News, Progress, READ_TIME_MAX, READS_MAX, read};
+use crate::state::timer::{Timer, TimerClock};
 use crate::time::Flows;
 
-/// The most partitions of a topic that are read, and the bytes after which no more of one is read.
+/// The most partitions of a topic that are read.
 const PARTITIONS_MAX: i32 = 64;
-const BYTES_MAX: usize = 1024 * 1024;
 /// The most entries of a partition's state that are examined.
 const STATE_KEYS_MAX: usize = 16_384;
-/// Partitions that are read at the same time.
-const READS_MAX: usize = 8;
-/// A stage does not wait longer for partitions that can't be read.
-pub(super) const READ_TIME_MAX: Duration = Duration::from_secs(5);
 /// A sample that can't be complete is brought up to date at this interval at most.
 const PARTIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The wait after partitions could not be read, so that a broker that is away does not hold up each batch.
@@ -45,38 +39,6 @@ pub(super) struct KeySurvey {
     topics: Vec<Arc<str>>,
     /// The time from which on the state is to be read. None once it was.
     state_due: Option<Duration>,
-}
-
-#[derive(Clone, Default)]
-pub(super) struct Progress {
-    topic_id: Option<String>,
-    pub(super) next_offset: i64,
-    pub(super) bytes: usize,
-}
-
-/// The records that a partition has got since the last update.
-pub(super) struct News {
-    from: i64,
-    pub(super) progress: Progress,
-    parts: Vec<ChangelogPart>,
-    pub(super) is_complete: bool,
-}
-
-impl News {
-    fn batches(&self) -> impl Iterator<Item = RecordBatch<'_>> {
-        self.parts.iter().flat_map(|part| RecordBatch::batches(&part.batches).map_while(Result::ok))
-    }
-
-    /// Passes each record with its timestamp. Batches that can't be read are left to the stage, which reports them.
-    pub(super) fn for_each(&self, mut each: impl FnMut(&Record<'_>, i64)) {
-        for batch in self.batches().filter(|batch| !batch.is_control()) {
-            let Ok(section) = batch.uncompressed_records(UNCOMPRESSED_BYTES_MAX) else { continue };
-            let records = RecordIter::new(&section).map_while(Result::ok);
-            for record in records.filter(|record| batch.offset_of(record) >= self.from) {
-                each(&record, batch.timestamp_of(&record));
-            }
-        }
-    }
 }
 
 impl KeySurvey {
@@ -235,29 +197,4 @@ pub(super) fn keys_of(changes: &Changes) -> impl Iterator<Item = (Vec<u8>, Vec<u
     };
     let entries = changes.iter().filter_map(move |(whole, value)| split(value.and(Some(whole))?));
     entries.flat_map(move |entry| prefix(&entry).into_iter().chain([entry]))
-}
-
-/// Reads on, until the end or until `progress` has about a MiB.
-pub(super) async fn read(
-    changelogs: &dyn Changelogs,
-    of: &Changelog,
-    mut progress: Progress,
-) -> Result<News, StateError> {
-    let bounds = changelogs.bounds(of).await?;
-    if *progress.topic_id.get_or_insert_with(|| bounds.topic_id.clone()) != bounds.topic_id {
-        return Err(StateError::Damaged(format!("topic {} was created again", of.topic)));
-    }
-    progress.next_offset = progress.next_offset.max(bounds.start_offset);
-    let from = progress.next_offset;
-    let mut parts = Vec::new();
-    while progress.next_offset < bounds.stable_offset && progress.bytes < BYTES_MAX {
-        let part = changelogs.read(of, progress.next_offset).await?;
-        if part.next_offset <= progress.next_offset {
-            break;
-        }
-        progress.next_offset = part.next_offset;
-        progress.bytes += part.batches.len();
-        parts.push(part);
-    }
-    Ok(News { from, is_complete: progress.next_offset >= bounds.stable_offset, progress, parts })
 }

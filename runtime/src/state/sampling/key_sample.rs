@@ -14,7 +14,7 @@ use foldhash::fast::RandomState;
 use crate::partitioner::Partitioner;
 
 /// The most keys of a sample. Each partition has the same share.
-pub(super) const KEYS_MAX: usize = 65_536;
+pub(in crate::state) const KEYS_MAX: usize = 65_536;
 /// A topic shows its partitioner if it has this many keys, and the partitioner explains this share of them. By chance, that
 /// happens to one of 20,000 topics with two partitions.
 const SHOWING_KEYS_MIN: usize = 16;

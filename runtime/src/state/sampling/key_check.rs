@@ -8,23 +8,23 @@ use std::hash::BuildHasher as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use millstream_port::{Changelog, TABLE_SEPARATOR};
+use millstream_port::Changelog;
 use tokio::sync::Mutex;
 
-use super::call::StateChanges;
-use super::changelog::Form;
 use super::key_sample::{KEYS_MAX, KeyPlace, KeySample, Misplaced};
 use super::key_survey::{KeySurvey, keys_of};
-use super::local_store::StateBackend;
-use super::table::StageTable;
-use super::timer::timers_of;
 use crate::batch::InputBatch;
 use crate::clock::SharedClock;
 use crate::partitioner::Partitioner;
+use crate::state::call::StateChanges;
+use crate::state::changelog::Form;
+use crate::state::key_places::{
+    REMEDY, REMEDY_BEFORE_SHUFFLE, REMEDY_BEHIND_PLUGIN, describe, reader_beside, shown,
+};
+use crate::state::local_store::StateBackend;
+use crate::state::table::StageTable;
+use crate::state::timer::timers_of;
 use crate::time::Flows;
-
-/// The most bytes of a key that a message shows.
-const SHOWN_BYTES_MAX: usize = 60;
 
 /// The records that the plugin with state gets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +46,8 @@ pub(crate) struct KeyCheck {
     /// True if the state comes before the stage's own shuffle, so that a `by` would not help.
     pub(crate) is_before_shuffle: bool,
     pub(crate) refuses_merged_keys: bool,
+    /// True if the exact check has the keys of the input.
+    pub(crate) skips_input: bool,
     /// Reads the offsets of the stage's group, which has this name.
     pub(crate) offsets: Option<(Arc<dyn Flows>, String)>,
     /// Set if the stage's port compares the partitions of keys in a topic with cuts, where this check would refuse moved ones.
@@ -81,6 +83,7 @@ impl KeyCheck {
             keys_from,
             is_before_shuffle: false,
             refuses_merged_keys: false,
+            skips_input: false,
             offsets: None,
             cuts: None,
             replaced_keys: Mutex::default(),
@@ -137,12 +140,20 @@ impl KeyCheck {
             }
             self.warn_if_blind(&survey.sample, "write \"partitioned: false\" for the table");
         }
-        self.check_input(input, call, &reader, partitions).await
+        if self.skips_input { Ok(()) } else { self.check_input(input, call, &reader, partitions).await }
     }
 
     /// Does the same for the keys that the host stores for one input, which may have fewer partitions than the state.
-    pub(super) async fn check_rows(&self, input: &InputBatch, keys: &StateChanges) -> Result<(), String> {
+    pub(in crate::state) async fn check_rows(
+        &self,
+        input: &InputBatch,
+        keys: &StateChanges,
+    ) -> Result<(), String> {
         let Some(partitions @ 2..) = self.backend.placement.partitions(&input.topic) else { return Ok(()) };
+        if self.skips_input && self.backend.placement.partitions(&keys.changelog().topic) == Some(partitions)
+        {
+            return Ok(());
+        }
         // Such an input can grow without outgrowing the state.
         self.surveys.lock().await.retain(|_, survey| survey.sample.partitions == partitions);
         self.check_input(input, keys, &reader_beside(keys.changelog()), partitions).await
@@ -249,13 +260,9 @@ impl KeyCheck {
 
     fn remedy(&self) -> &'static str {
         match self.keys_from {
-            _ if self.is_before_shuffle => {
-                "write the rows to a new topic with one partitioner, and read that in a new stage"
-            }
-            KeysFrom::Plugin => {
-                "add \"by: $key\" to the stage; if an earlier plugin of it changes keys, move that one to a stage of its own"
-            }
-            KeysFrom::Producers | KeysFrom::Host => "add \"by: $key\" to the stage, and apply the file",
+            _ if self.is_before_shuffle => REMEDY_BEFORE_SHUFFLE,
+            KeysFrom::Plugin => REMEDY_BEHIND_PLUGIN,
+            KeysFrom::Producers | KeysFrom::Host => REMEDY,
         }
     }
 
@@ -290,20 +297,4 @@ impl KeyCheck {
             describe(key, other.partition, &table.topic, partitions),
         )
     }
-}
-
-/// Two readers of one partition need two names.
-fn reader_beside(stage: &Changelog) -> Changelog {
-    Changelog { stage: format!("{}{TABLE_SEPARATOR}", stage.stage), ..stage.clone() }
-}
-
-/// Returns the place of a key for a message, with the partitioner that explains it.
-fn describe(key: &[u8], partition: i32, topic: &str, partitions: i32) -> String {
-    let known = Partitioner::ALL.into_iter().find(|each| each.partition(key, partitions) == partition);
-    let by = known.map_or_else(String::new, |known| format!(" (as {} places it)", known.describe()));
-    format!("partition {partition} of {topic}{by}")
-}
-
-pub(crate) fn shown(key: &[u8]) -> String {
-    String::from_utf8_lossy(&key[..key.len().min(SHOWN_BYTES_MAX)]).into_owned()
 }

@@ -1,0 +1,276 @@
+//! Checks each record before a plugin that groups by key gets it: its key must never have been in another partition.
+//!
+//! Each partition *claims* its keys in a [ledger](ledger), which is a part of its state and so outlasts retention. Before a new
+//! claim, the node [learns](survey) the keys of the other partitions. Once the first keys of all partitions fit one known
+//! partitioner, that is *pinned*: it replaces the claims, and a record costs one hash.
+
+mod known;
+mod ledger;
+mod survey;
+
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
+
+use millstream_port::{Changelog, StateError, TABLE_SEPARATOR};
+use tokio::sync::Mutex;
+
+use self::known::{KEYS_MAX, Misplaced, hash_of};
+pub(super) use self::ledger::Ledger;
+use self::ledger::Scope;
+use self::survey::{Source, Survey};
+use super::local_store::StateBackend;
+use super::partition::PartitionState;
+use super::timer::timers_of;
+use crate::batch::InputBatch;
+use crate::clock::SharedClock;
+use crate::partitioner::Partitioner;
+use crate::time::Flows;
+
+/// The most bytes of a key that a message shows.
+const SHOWN_BYTES_MAX: usize = 60;
+
+pub(super) const REMEDY: &str = "add \"by: $key\" to the stage, and apply the file";
+pub(super) const REMEDY_BEHIND_PLUGIN: &str = "add \"by: $key\" to the stage; if an earlier plugin of it changes keys, move that one to a stage of its own";
+pub(super) const REMEDY_BEFORE_SHUFFLE: &str =
+    "write the rows to a new topic with one partitioner, and read that in a new stage";
+
+/// The keys that are checked, according to the plugins before the one with state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CheckedKeys {
+    /// Each record of the input reaches the state, so the input shows which keys are on their way.
+    OfInput,
+    /// The keys that the records which reach it had in the input, because a plugin converts them.
+    BeforeConversion,
+    /// The keys that it gets.
+    AsGiven,
+}
+
+/// The check of one stage. Its tasks on this node share it.
+pub(crate) struct KeyPlaces {
+    backend: StateBackend,
+    clock: SharedClock,
+    inputs: Vec<Arc<str>>,
+    checked: CheckedKeys,
+    /// True if the state comes before the stage's own shuffle, so that a `by` would not help.
+    pub(crate) is_before_shuffle: bool,
+    /// False in the first edition, in which any number of keys has worked with an unknown partitioner.
+    pub(crate) stops_at_limit: bool,
+    /// Reads the offsets of the stage's group, which has this name.
+    pub(crate) offsets: Option<(Arc<dyn Flows>, String)>,
+    /// Set if the stage's port follows the cuts of its input.
+    pub(crate) cuts: Option<Arc<dyn Flows>>,
+    survey: Mutex<Survey>,
+    warning: OnceLock<String>,
+}
+
+impl KeyPlaces {
+    pub(crate) fn new(
+        backend: StateBackend,
+        clock: SharedClock,
+        inputs: Vec<Arc<str>>,
+        checked: CheckedKeys,
+    ) -> Self {
+        Self {
+            backend,
+            clock,
+            inputs,
+            checked,
+            is_before_shuffle: false,
+            stops_at_limit: false,
+            offsets: None,
+            cuts: None,
+            survey: Mutex::default(),
+            warning: OnceLock::new(),
+        }
+    }
+
+    pub(crate) fn warning(&self) -> Option<String> {
+        self.warning.get().cloned()
+    }
+
+    /// Claims the keys of `given`, which earlier plugins have made of `read`. Fails with [`StateError::Fatal`] if one belongs
+    /// to another partition.
+    pub(crate) async fn check(
+        &self,
+        read: &InputBatch,
+        given: &InputBatch,
+        state: &PartitionState,
+    ) -> Result<(), StateError> {
+        let topic = self.inputs.iter().position(|topic| *topic == read.topic);
+        let first = read.records.first().filter(|_| timers_of(read).is_none());
+        let (Some(topic), Some(offset)) = (topic, first.map(|first| read.offset(first))) else {
+            return Ok(());
+        };
+        let Some((scope, ranges)) = self.scope_of(read, offset, state) else { return Ok(()) };
+        if !state.ledger.lock().is_of(scope) {
+            let mut survey = self.survey.lock().await;
+            let known = survey.open(scope, self.inputs.len(), read.partition);
+            let ledger = Ledger::load(state, scope, &self.inputs, known)?;
+            *state.ledger.lock() = ledger;
+        }
+        let (keys, now) = (self.keys_of(read, given), self.clock.monotonic());
+        let due = state.ledger.lock().take_unconfirmed(now);
+        let mut new: Vec<&[u8]> = due.iter().map(Vec::as_slice).collect();
+        {
+            let mut ledger = state.ledger.lock();
+            if let Some(pin) = ledger.pin() {
+                return self.check_pinned(pin, &keys, read, scope);
+            }
+            new.extend(keys.iter().copied().filter(|key| !ledger.has(hash_of(key), topic)));
+            if new.is_empty() {
+                ledger.note_position(state, &read.topic, offset);
+                return Ok(());
+            }
+        }
+        let source = self.source(state, ranges);
+        let mut survey = self.survey.lock().await;
+        survey.catch_up(&source).await?;
+        let mut ledger = state.ledger.lock();
+        if let Some(pin) = survey.known.pin {
+            self.check_pinned(pin, &keys, read, scope)?;
+            return ledger.store_pin(state, pin);
+        }
+        let mut claims = Vec::with_capacity(new.len());
+        for key in new {
+            let is_claimed = ledger.has_in_any_topic(hash_of(key));
+            match survey.known.admit(key, topic, read.partition, is_claimed) {
+                Ok(true) => claims.push(key),
+                Ok(false) => self.at_limit()?,
+                Err(other) => return Err(self.failure(key, read, other, scope)),
+            }
+        }
+        // Without the input, another node may have claimed a key in a commit that is still on its way.
+        let unconfirmed_since = (!source.reads_input && !source.is_alone).then_some(now);
+        ledger.claim(state, (topic, &read.topic), &claims, unconfirmed_since);
+        ledger.note_position(state, &read.topic, offset);
+        Ok(())
+    }
+
+    fn keys_of<'a>(&self, read: &'a InputBatch, given: &'a InputBatch) -> Vec<&'a [u8]> {
+        let all_of =
+            |batch: &'a InputBatch| batch.records.iter().filter_map(|of| batch.fields(of).key()).collect();
+        match self.checked {
+            CheckedKeys::OfInput => all_of(read),
+            CheckedKeys::AsGiven => all_of(given),
+            CheckedKeys::BeforeConversion => {
+                let origins = given.lineage.iter().map(|lineage| &read.records[lineage.origin as usize]);
+                origins.filter_map(|record| read.fields(record).key()).collect()
+            }
+        }
+    }
+
+    /// Returns the part of the input's history in which the keys of a batch must stay in their partitions, with its offsets
+    /// in each partition. None if they can't move, or if another check follows their moves.
+    fn scope_of(
+        &self,
+        read: &InputBatch,
+        offset: i64,
+        state: &PartitionState,
+    ) -> Option<(Scope, Vec<Range<i64>>)> {
+        let (scope, ranges) = match self.cuts.as_ref().filter(|flows| flows.has_moved_keys(&read.topic)) {
+            Some(flows) => {
+                let cuts = flows.cuts(&read.topic)?;
+                let phase =
+                    Some(cuts.phase_of(read.partition, offset)).filter(|phase| cuts.is_settled(*phase))?;
+                let partitions = match cuts.before(phase) {
+                    Some(cut) => cut.partitions,
+                    None => i32::try_from(cuts.0.first()?.ends.len()).ok()?,
+                };
+                let range = |at| cuts.before(phase).map_or(0, |cut| cut.end_of(at))..cuts.end_of(phase, at);
+                (Scope { phase, partitions }, (0..partitions).map(range).collect())
+            }
+            None => {
+                let partitions = self.backend.placement.partitions(state.topic())?;
+                // An input with another number of partitions stops the stage with another remedy.
+                self.backend.placement.partitions(&read.topic).filter(|count| *count == partitions)?;
+                (Scope { phase: 0, partitions }, (0..partitions).map(|_| 0..i64::MAX).collect())
+            }
+        };
+        (scope.partitions > read.partition.max(1)).then_some((scope, ranges))
+    }
+
+    fn source(&self, state: &PartitionState, ranges: Vec<Range<i64>>) -> Source<'_> {
+        Source {
+            changelogs: &*self.backend.changelogs,
+            reader: reader_beside(state.changelog()),
+            inputs: &self.inputs,
+            offsets: self.offsets.as_ref().map(|(flows, group)| (&**flows, group.as_str())),
+            ranges,
+            reads_input: self.checked == CheckedKeys::OfInput,
+            is_alone: self.backend.placement.is_alone(),
+        }
+    }
+
+    fn check_pinned(
+        &self,
+        pin: Partitioner,
+        keys: &[&[u8]],
+        read: &InputBatch,
+        scope: Scope,
+    ) -> Result<(), StateError> {
+        for key in keys {
+            let partition = pin.partition(key, scope.partitions);
+            if partition != read.partition {
+                return Err(self.failure(
+                    key,
+                    read,
+                    Misplaced { topic: None, partition, is_seen: false },
+                    scope,
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn at_limit(&self) -> Result<(), StateError> {
+        let problem = || {
+            format!(
+                "can't check that each key of {} is in only one partition: no known partitioner has placed them, and there \
+                 are more than {KEYS_MAX}; {}",
+                self.inputs.join(" and "),
+                self.remedy()
+            )
+        };
+        if self.stops_at_limit {
+            return Err(StateError::Fatal(problem()));
+        }
+        self.warning.get_or_init(problem);
+        Ok(())
+    }
+
+    fn remedy(&self) -> &'static str {
+        match self.checked {
+            _ if self.is_before_shuffle => REMEDY_BEFORE_SHUFFLE,
+            CheckedKeys::AsGiven => REMEDY_BEHIND_PLUGIN,
+            CheckedKeys::OfInput | CheckedKeys::BeforeConversion => REMEDY,
+        }
+    }
+
+    fn failure(&self, key: &[u8], read: &InputBatch, other: Misplaced, scope: Scope) -> StateError {
+        let topic = other.topic.map_or("the state", |topic| &*self.inputs[topic]);
+        StateError::Fatal(format!(
+            "records with the same key would not meet in one state: key {:?} is in {}, {} in {}; {}",
+            shown(key),
+            describe(key, read.partition, &read.topic, scope.partitions),
+            if other.is_seen { "and also" } else { "but would be" },
+            describe(key, other.partition, topic, scope.partitions),
+            self.remedy()
+        ))
+    }
+}
+
+/// Two readers of one partition need two names.
+pub(super) fn reader_beside(stage: &Changelog) -> Changelog {
+    Changelog { stage: format!("{}{TABLE_SEPARATOR}", stage.stage), ..stage.clone() }
+}
+
+/// Returns the place of a key for a message, with the partitioner that explains it.
+pub(super) fn describe(key: &[u8], partition: i32, topic: &str, partitions: i32) -> String {
+    let known = Partitioner::ALL.into_iter().find(|each| each.partition(key, partitions) == partition);
+    let by = known.map_or_else(String::new, |known| format!(" (as {} places it)", known.describe()));
+    format!("partition {partition} of {topic}{by}")
+}
+
+pub(crate) fn shown(key: &[u8]) -> String {
+    String::from_utf8_lossy(&key[..key.len().min(SHOWN_BYTES_MAX)]).into_owned()
+}
