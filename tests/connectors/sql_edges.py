@@ -326,11 +326,35 @@ def test_a_query_over_the_fields_of_an_envelope_reads_each_change(node: Node) ->
     job.delete()
 
 
-def test_the_fields_of_an_envelope_do_not_mix_with_those_of_its_row(node: Node) -> None:
+def test_columns_that_a_captured_row_lacks_are_those_of_its_envelope(node: Node) -> None:
+    def check(columns: str, query: str, rows: list[tuple[Any, ...]], topic: Row, field: str) -> None:
+        job = Job(node, f"SELECT {query} FROM $e", **({"read": "events"} if field == "op" else {}))
+        job.file["topics"]["$e"] = {"columns": columns, "partitions": 1} | topic
+        job.apply()
+        for key, op, before, after in [(1, "c", None, 5), (2, "c", None, 7), (1, "u", 5, 9), (2, "d", 7, None)]:
+            old, new = (x and {field: str(x)} for x in (before, after))
+            job.send("e", {key: {"op": op, "before": old, "after": new}})
+        job.send("e", {2: None})
+        job.expect(*rows, is_table="count" in query)
+        job.delete()
+
+    cases = [
+        ("op text", "op", [("c",), ("c",), ("u",), ("d",)], {}, "x"),
+        ("op text", "op", [("5",), ("7",), ("9",)], {}, "op"),
+        ("after jsonb", "count(*), count(after) AS n", [(4, 3)], {}, "x"),
+        ("before jsonb, after jsonb", "count(*), max(after ->> 'x')", [(1, "9")], {"kind": "table"}, "x"),
+        ("x text, op text, after jsonb", "op, x", [("c", "5"), ("c", "7"), ("u", "9"), ("d", "7")], {}, "x"),
+    ]
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(lambda case: check(*case), cases))
+
+
+def test_a_marked_change_stops_at_columns_that_its_row_lacks(node: Node) -> None:
     job = Job(node, "SELECT id, op FROM $e", read="events")
     job.file["topics"]["$e"] = {"columns": "id int, op text, after jsonb"}
-    job.apply().send("e", {1: {"op": "c", "before": None, "after": {"id": 1}}})
-    eventually(lambda: "the columns mix fields" in str(job.pieces()), "the stage stops")
+    record = {"key": "1", "value": {"op": "c", "before": None, "after": {"id": 1}}, "headers": {"cdc.op": "c"}}
+    node.request("POST", f"topics/{job.apply().name}.e/records?format=records", [record])
+    eventually(lambda: "that its row lacks" in str(job.pieces()), "the stage stops")
     equal([], job.rows(is_table=False))
     job.delete()
 

@@ -5,12 +5,17 @@ use std::collections::BTreeMap;
 use millstream_sql_value::Type;
 use serde::{Deserialize, Serialize};
 
+const ENVELOPE_FIELDS: [&str; 8] =
+    ["op", "before", "after", "source", "transaction", "ts_ms", "ts_us", "ts_ns"];
+
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
     /// By the name in the query: a topic or a file.
     pub inputs: BTreeMap<String, Input>,
     /// The plugins that can be called, by their names in SQL.
     pub functions: BTreeMap<String, Signature>,
+    /// True for a query of release 0.4, which reads an envelope only if it declares `op` and a row, and no other columns.
+    pub needs_whole_envelope: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -59,9 +64,25 @@ impl Columns {
 
     /// True if these are fields of the envelope itself.
     pub(crate) fn are_of_envelope(&self) -> bool {
-        const FIELDS: [&str; 8] =
-            ["op", "before", "after", "source", "transaction", "ts_ms", "ts_us", "ts_ns"];
-        self.look_like_envelope() && self.columns.iter().all(|column| FIELDS.contains(&column.name.as_str()))
+        self.look_like_envelope() && self.columns.iter().all(|of| ENVELOPE_FIELDS.contains(&of.name.as_str()))
+    }
+
+    /// Returns the names by which a captured row shows that these columns are its own. Empty if the declaration decides.
+    pub(crate) fn names_in_doubt(&self) -> Vec<String> {
+        // Many tables have a text `source`, and their older rows may lack it.
+        let fits = |column: &Column| match column.name.as_str() {
+            "source" | "transaction" => column.ty == Type::Jsonb,
+            name => ENVELOPE_FIELDS.contains(&name),
+        };
+        if self.are_of_envelope() {
+            Vec::new()
+        } else if self.look_like_envelope() {
+            vec!["op".to_owned()]
+        } else if self.columns.iter().all(fits) {
+            self.columns.iter().map(|column| column.name.clone()).collect()
+        } else {
+            Vec::new()
+        }
     }
 }
 

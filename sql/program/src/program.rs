@@ -56,6 +56,9 @@ pub struct Read {
     /// True if a row in an envelope must have its own `op`. Without one, the columns were meant for the envelope.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_op: bool,
+    /// If the row in an envelope has none of these fields, the columns are those of the envelope. It needs cluster level 5.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub names_in_doubt: Vec<String>,
     /// The event time of a row.
     pub time: Option<Expr>,
     /// True if no shuffle lies between these rows and the result.

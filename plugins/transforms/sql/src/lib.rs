@@ -14,6 +14,7 @@ mod bundles;
 mod context;
 mod driver;
 mod emitter;
+mod envelope_columns;
 mod failures;
 mod finder;
 mod functions;

@@ -12,6 +12,7 @@ use record_identity::{canonical, hex, sha256};
 use table_rows::shuffle::{self, Change};
 
 use crate::emitter::Emitter;
+use crate::envelope_columns::{EnvelopeColumns, with_row};
 use crate::finder::{Finder, Wrapping};
 use crate::rows::{Row, Target};
 use crate::upsert::Upsert;
@@ -25,6 +26,7 @@ pub(crate) struct Reader {
     /// One for each field of the JSON value that is a column.
     expected: Vec<Expected>,
     envelopes: Envelopes,
+    envelope_columns: Option<EnvelopeColumns>,
     row: Row,
     /// The last event time, if rows have one and are shuffled. It is the timestamp of a delete, and of a row without a time.
     last_time_ms: Option<i64>,
@@ -40,7 +42,8 @@ impl Reader {
         let finder = Finder::new(names());
         let expected = names().map(Expected::field).collect();
         let last_time_ms = (read.time.is_some() && !read.is_last_piece).then_some(0);
-        Ok(Self { read, last_time_ms, finder, expected, envelopes: Envelopes::new()?, row: Row::new() })
+        let (envelopes, envelope_columns) = (Envelopes::new()?, EnvelopeColumns::new(&read.names_in_doubt));
+        Ok(Self { read, last_time_ms, finder, expected, envelopes, envelope_columns, row: Row::new() })
     }
 
     pub(crate) fn read(&mut self, emitter: &mut Emitter, target: &mut Target<'_, '_>) -> Result<()> {
@@ -51,13 +54,16 @@ impl Reader {
         if let Some(json) = record.value().filter(|_| record.header(CHANGE_HEADER).is_none())
             && self.finder.find(json).is_some_and(|found| !found.has_op && !found.has_schema)
         {
+            if let Some(columns) = &mut self.envelope_columns {
+                columns.were_of_envelope = false;
+            }
             self.convert(json, false, target)?;
             return emitter.emit(&mut self.row, 1, target);
         }
         let change = Change::of(record, &self.envelopes);
         // A query over the envelope's own fields gets a row for each change. The tombstone behind a delete adds nothing.
-        let reads_change =
-            self.read.keeps_envelope && (change.envelope.is_some() || record.value().is_none());
+        let reads_envelope = self.reads_envelope(&change)?;
+        let reads_change = reads_envelope && (change.envelope.is_some() || record.value().is_none());
         let needs_new_row = self.read.mode == ReadMode::Events && !reads_change;
         if needs_new_row && change.replaces_rows() {
             return Err(Error::stop(format!("the record updates or deletes a row: {AS_TABLE}")));
@@ -65,8 +71,8 @@ impl Reader {
         if needs_new_row && !change.exists {
             return Err(Error::reject(format!("the record has no value: {AS_TABLE}")));
         }
-        if change.exists || (self.read.keeps_envelope && change.envelope.is_some()) {
-            self.parse(&change, target)?;
+        if change.exists || (reads_envelope && change.envelope.is_some()) {
+            self.parse(&change, reads_envelope, target)?;
             emitter.emit(&mut self.row, 1, target)?;
         }
         Ok(())
@@ -76,9 +82,10 @@ impl Reader {
         let record = target.record;
         let change = Change::of(record, &self.envelopes);
         let origin = shuffle::origin(record, &change);
+        let reads_envelope = self.reads_envelope(&change)?;
         let mut send = |key: Option<&[u8]>, exists: bool, copies: i64| {
             if exists {
-                self.parse(&change, target)?;
+                self.parse(&change, reads_envelope, target)?;
             } else {
                 target.at = self.last_time_ms.unwrap_or(target.at);
             }
@@ -113,9 +120,31 @@ impl Reader {
         }
     }
 
+    /// True if the columns mean the fields of this change's envelope.
+    fn reads_envelope(&mut self, change: &Change<'_>) -> Result<bool> {
+        let Some(columns) = &mut self.envelope_columns else { return Ok(self.read.keeps_envelope) };
+        let are_of_envelope = columns.are_of_envelope(change);
+        if change.mark.is_none() || self.read.mode == ReadMode::Table {
+            return Ok(are_of_envelope);
+        }
+        // A marked delete has only the key of its row, so it could not tell whether it is an event.
+        if are_of_envelope && change.exists {
+            return Err(Error::stop(
+                "the columns name fields of the envelope that its row lacks: to read each change, declare `op text, \
+                 after jsonb` and only other fields of the envelope; or else declare only columns of the row",
+            ));
+        }
+        Ok(false)
+    }
+
     /// Makes the row of a record in any form.
-    fn parse(&mut self, change: &Change<'_>, target: &mut Target<'_, '_>) -> Result<()> {
-        let mut json = match change.envelope.filter(|_| !self.read.keeps_envelope) {
+    fn parse(
+        &mut self,
+        change: &Change<'_>,
+        reads_envelope: bool,
+        target: &mut Target<'_, '_>,
+    ) -> Result<()> {
+        let mut json = match change.envelope.filter(|_| !reads_envelope) {
             Some(envelope) => envelope.after.ok_or("the envelope has no row in `after`")?.as_bytes(),
             None => target.record.bytes()?,
         };
@@ -125,6 +154,12 @@ impl Reader {
             && self.finder.places().all(|place| place.is_empty())
         {
             json = &json[payload.clone()];
+            found = self.finder.find(json);
+        }
+        let is_mixed = reads_envelope && self.read.needs_op && !self.read.keeps_envelope;
+        let both = is_mixed.then(|| with_row(change, json)).flatten();
+        if let Some(both) = &both {
+            json = both;
             found = self.finder.find(json);
         }
         if found.is_none() && !self.expected.is_empty() {

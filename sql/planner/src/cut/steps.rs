@@ -33,6 +33,11 @@ impl Cutter<'_> {
             mode: scan.mode,
             keeps_envelope: declared.are_of_envelope(),
             needs_op: declared.look_like_envelope(),
+            names_in_doubt: if self.catalog.needs_whole_envelope {
+                Vec::new()
+            } else {
+                declared.names_in_doubt()
+            },
             time: time.map(|time| Layout::of(&columns).expr(time)).transpose()?,
             is_last_piece: false,
         };

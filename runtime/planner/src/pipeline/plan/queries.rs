@@ -208,7 +208,8 @@ impl<'a> Queries<'a> {
     }
 
     fn catalog(&mut self, part: &StageDefinition, sql: &SqlStage) -> Option<Catalog> {
-        let mut catalog = Catalog::default();
+        let needs_whole_envelope = self.facts.rules_of(&part.name).is_legacy();
+        let mut catalog = Catalog { needs_whole_envelope, ..Catalog::default() };
         catalog
             .functions
             .extend(self.spec.functions.iter().map(|of| (of.name.clone(), of.signature.clone())));
