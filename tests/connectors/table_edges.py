@@ -347,7 +347,7 @@ def test_no_reader_gets_a_count_that_was_not_computed(node: Node, _: Postgres) -
     join = builtin("join", topics={"a": "u.view", "b": "u.other"}, within="1s")
     joined = {"from": ["u.view", "u.other"]}
     programs = ["{a: .} | .a.count > 1", ". as $r | $r.count", "{path, count}", '."count"', 'getpath(["count"])']
-    wrong = [file({"s": jq(program)}) for program in [*programs, ". as {count: $n} | $n"]]
+    wrong = [file({"s": jq(program)}) for program in [*programs, ". as {count: $n} | $n", "[.[]]", "to_entries"]]
     wrong += [
         file({"s": joined | {"plugins": [join, jq("select(.a.count > 1)")]}}),
         file({"s": {"by": "count"}}),
@@ -359,10 +359,13 @@ def test_no_reader_gets_a_count_that_was_not_computed(node: Node, _: Postgres) -
     for one in wrong:
         refused = node.attempt("plan", node.write(one))
         assert 'reads "count", but' in refused.stdout + refused.stderr, (one["stages"], refused)
+    assert 'can\'t compute "count"' in node.attempt("plan", node.write(file(copy) | {"edition": 2})).stderr
     right = [
         file({"s": jq('del(.a.count) | {path, count: 1, url: "stats.count.example/count"}')}),
         file({"s": joined | {"plugins": [join, jq("select(.b.count > 1)")]}}),
         file({"s": tables | {"plugins": [look_up, jq(".row.count > 1")]}}),
+        file({"s": jq("del(.count) | [.[]]")}),
+        file(copy) | {"stages": file(copy)["stages"] | {"q": {"sql": 'SELECT path FROM "u.mid"', "to": "u.out"}}},
         query('SELECT * FROM "u.mid"'),
         query('SELECT path, count(*) AS count FROM "u.mid" GROUP BY path'),
     ]

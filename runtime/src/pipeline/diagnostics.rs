@@ -184,11 +184,14 @@ fn load_parts(
     spec.plugins.retain(|plugin| used.clone().any(|used| used.name == plugin.name));
     let mut problems = Problems::new(&spec.file);
     let loaded = load_plugins(&spec, &Loader { engine, source: plugins, stop }, &mut problems);
-    let stages = spec
-        .stages
-        .iter()
-        .filter_map(|stage| resolve(&spec, stage, &loaded, &mut Needs::default(), &mut problems))
-        .collect();
+    let mut later = Problems::new(&spec.file);
+    let mut stages = Vec::new();
+    for stage in &spec.stages {
+        // Only the plan knows which transforms get state, so the check of the planned file reports their problems.
+        let is_loaded = stage.plugins.iter().all(|used| loaded.contains_key(used.name.as_str()));
+        let problems = if stage.runner.is_none() && is_loaded { &mut later } else { &mut problems };
+        stages.extend(resolve(&spec, stage, &loaded, &mut Needs::default(), problems));
+    }
     (stages, problems.into_sorted())
 }
 

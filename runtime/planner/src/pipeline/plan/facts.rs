@@ -51,7 +51,7 @@ pub fn make_plan(
         }
         let mut descriptions = describe(part);
         assert_eq!(descriptions.len(), part.plugins.len(), "each plugin has a description");
-        remove_impossible_state(part, &mut descriptions, &mut problems);
+        remove_impossible_state(part, spec.edition, &mut descriptions, &mut problems);
         facts.descriptions.insert(part.name.clone(), descriptions);
     }
     let found = spec.found.iter().filter_map(|(topic, of)| Some((topic.clone(), of.columns.clone().ok()?)));

@@ -10,6 +10,7 @@ use crate::stage::Position;
 
 pub(super) fn remove_impossible_state(
     part: &StageDefinition,
+    edition: u8,
     plugins: &mut [Description],
     problems: &mut Problems,
 ) {
@@ -21,6 +22,16 @@ pub(super) fn remove_impossible_state(
         if plugins[at].state_is_optional && !is_possible {
             plugins[at].has_state = false;
             plugins[at].groups = None;
+            // No plan can see all readers of the field, so only the files that may rely on this get a record without it.
+            if let Some(field) = plugins[at].state_sets.as_ref().filter(|_| edition > 1) {
+                let message = format!(
+                    "plugin {:?} gets no state in {:?}, so it can't compute {field:?}",
+                    used.name, part.name
+                );
+                let remedy = "give it a stage of its own, with exactly-once delivery";
+                problems.error(used.place, message, Some(remedy.to_owned()));
+                continue;
+            }
             let message = format!(
                 "plugin {:?} gets no state in {:?}, so it leaves out the results that need state",
                 used.name, part.name

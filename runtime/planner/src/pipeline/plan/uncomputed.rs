@@ -27,6 +27,16 @@ impl Lack {
         Self { field: field.to_owned(), others: Vec::new() }
     }
 
+    /// True if a program goes through all fields of an object, as `.[]` does. One that names the field may leave it out.
+    fn is_reached_in(&self, text: &str) -> bool {
+        let ends_path = |letter| is_word(letter) || "])\"?./".contains(letter);
+        let of_input = |step| text.match_indices(step).any(|(at, _)| !text[..at].ends_with(ends_path));
+        let calls = |name| words(text, name).next().is_some();
+        let reaches_all = [".[]", ".. ", "..|"].into_iter().any(of_input)
+            || ["to_entries", "with_entries", "map_values"].into_iter().any(calls);
+        reaches_all && self.others.is_empty() && !calls(&self.field)
+    }
+
     /// True if a program or a template has a path to the field, or takes it out of an object, as `{count}` does.
     fn is_read_in(&self, text: &str) -> bool {
         words(text, &self.field).any(|(before, behind)| {
@@ -124,7 +134,8 @@ fn follow(
         let can_read = plugin.fields.is_none() && !plugin.keeps_records;
         if let Some(lack) = &mut lack {
             if reads_field(plugin, config, &lack.field)
-                || (can_read && texts.iter().any(|(_, text)| lack.is_read_in(text)))
+                || (can_read
+                    && texts.iter().any(|(_, text)| lack.is_read_in(text) || lack.is_reached_in(text)))
             {
                 let reader = match used.step.index {
                     Some(_) => format!("plugin {:?}", used.name),
