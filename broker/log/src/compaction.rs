@@ -242,7 +242,9 @@ fn write_kept(
             // The index has the timestamp from the header, which may be wrong.
             let has_expired = entry.max_timestamp < retained_from
                 && latest_timestamp_within(bytes, &(retained_from..=i64::MAX)).is_none();
-            filter(bytes, &rules, |offset, key| has_expired || map.supersedes(key, offset))
+            filter(bytes, &rules, |offset, key| {
+                has_expired || key.is_some_and(|key| map.supersedes(key, offset))
+            })
         });
         match filtered {
             Filtered::Whole => output.put(entry, bytes)?,

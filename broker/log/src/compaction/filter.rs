@@ -79,13 +79,22 @@ pub(super) fn each_record(bytes: &[u8], mut each: impl FnMut(i64, &Record<'_>)) 
     }
 }
 
-/// Removes superseded records, expired tombstones, and records without a key, which have no place in a compacted log.
-/// Calls `is_superseded` for each record, in the order of [`each_record`]. For a record without a key, it passes an
-/// empty key.
+/// True if a record without a key may be the TRUNCATE of a captured table. It was written under an earlier policy, and
+/// deletes rows of all partitions, which would return without it. Keeping a record too many does no harm.
+fn may_be_truncate(record: &Record<'_>) -> bool {
+    let has = |part: &[u8]| record.value.is_some_and(|value| value.windows(part.len()).any(|at| at == part));
+    let is_marked =
+        record.headers.clone().any(|header| header.key == b"cdc.op" && header.value == Some(b"t"));
+    // The operation of Debezium's envelope: in JSON, and behind its length in Avro and in Protobuf.
+    is_marked || (has(br#""op""#) && has(br#""t""#)) || has(b"\x02t") || has(b"\x01t")
+}
+
+/// Removes superseded records, expired tombstones, and records without a key, except for a TRUNCATE. Calls
+/// `is_superseded` for each record, in the order of [`each_record`].
 pub(super) fn filter(
     bytes: &[u8],
     rules: &Filter,
-    mut is_superseded: impl FnMut(i64, &[u8]) -> bool,
+    mut is_superseded: impl FnMut(i64, Option<&[u8]>) -> bool,
 ) -> Filtered {
     let Some(opened) = Opened::new(bytes) else { return Filtered::Whole };
     let batch = &opened.batch;
@@ -94,7 +103,8 @@ pub(super) fn filter(
     for record in opened.records() {
         found += 1;
         let offset = batch.offset_of(&record);
-        let is_removed = is_superseded(offset, record.key.unwrap_or_default()) || record.key.is_none();
+        let is_removed =
+            is_superseded(offset, record.key) || (record.key.is_none() && !may_be_truncate(&record));
         if offset < rules.end {
             let is_tombstone = record.value.is_none();
             let is_expired = horizon.is_some_and(|horizon| rules.has_expired(offset, horizon));
@@ -193,7 +203,7 @@ mod tests {
     fn kept_records_keep_their_offsets_and_timestamps() {
         for compression in [Compression::None, Compression::Zstd, Compression::Lz4] {
             let bytes = batch(compression, &["a", "b", "a", "c"]);
-            let kept = rebuilt(filter(&bytes, &rules(), |offset, key| key == b"a" && offset < 102));
+            let kept = rebuilt(filter(&bytes, &rules(), |offset, key| key == Some(b"a") && offset < 102));
             let expected = [(101, "b", 1001), (102, "a", 1002), (103, "c", 1003)];
             assert_eq!(left(&kept), expected.map(|(offset, key, time)| (offset, key.to_owned(), time)));
             let (old, new) = (RecordBatch::new(&bytes).unwrap(), RecordBatch::new(&kept).unwrap());
