@@ -39,7 +39,7 @@ pub use millstream_auth::{
 use millstream_auth::{hosts, identity, keystore, scram, trust, verifier};
 
 pub(crate) use self::access::{ACL, Access, AclDocument};
-pub use self::access::{REGISTRY_PRINCIPAL, Resource};
+pub use self::access::{REGISTRY_PRINCIPAL, REPLAY_LOCK_PRINCIPAL, Resource};
 pub(crate) use self::authentication::is_password_of;
 pub(crate) use self::authorizer::{Subject, by_pattern};
 pub use self::cipher_suites::unfit_cipher_suites;

@@ -15,6 +15,8 @@ use crate::metadata::{MetadataImage, SCHEMAS_TOPIC};
 
 /// The principal of the node's schema registry. No access control entry keeps it from its topic.
 pub const REGISTRY_PRINCIPAL: &str = "Registry:schemas";
+/// The principal with which a node locks a dead letter topic for a replay. No access control entry keeps it from a group.
+pub const REPLAY_LOCK_PRINCIPAL: &str = "Replay:lock";
 
 /// The kind of document that holds the rules of a resource pattern. Its name is the pattern's hash.
 pub(crate) const ACL: &str = "acl";
@@ -121,7 +123,9 @@ impl Access {
             _ => index.decide(subject, operation, resource.resource_type(), resource.name()),
         };
         let is_schemas = resource == Resource::Topic(SCHEMAS_TOPIC);
+        let is_lock = subject.is_internal && subject.principal.as_str() == REPLAY_LOCK_PRINCIPAL;
         let is_allowed = match decision {
+            _ if is_lock => matches!(resource, Resource::Group(_)),
             _ if is_schemas && subject.is_internal && subject.principal.as_str() == REGISTRY_PRINCIPAL => {
                 true
             }

@@ -26,6 +26,8 @@ pub struct Access {
     pub as_caller: Arc<Cluster>,
     /// On a broker, this client has all permissions, and the caller's quotas.
     pub as_node: Arc<Cluster>,
+    /// On a broker, this client may join the group of a replay, whatever is denied to the caller.
+    pub for_lock: Arc<Cluster>,
     pub inputs: Vec<Input>,
     /// The pipelines that the caller may see, and the stages that run.
     pub specs: Vec<PipelineSpec>,
@@ -79,7 +81,8 @@ impl Access {
             let cluster = client(connector);
             Ok(Self {
                 as_caller: Arc::clone(&cluster),
-                as_node: cluster,
+                as_node: Arc::clone(&cluster),
+                for_lock: cluster,
                 inputs,
                 specs,
                 statuses: Vec::new(),

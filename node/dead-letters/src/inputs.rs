@@ -21,8 +21,6 @@ pub struct Input {
     has_rows: bool,
     /// True if its stage remembers each key, and stops at one that comes again.
     checks_inserts: bool,
-    /// True if its part has the legacy rules, under which a filtered replay may run without the lock.
-    pub(super) is_legacy: bool,
     /// The one who writes the records; none if the caller may not have them written.
     pub writer: Option<Writer>,
     /// True if the caller may alter the pipeline.
@@ -64,7 +62,7 @@ impl QueryInput {
 }
 
 impl From<FormerInput> for Input {
-    fn from(FormerInput { pipeline, stage, topic, rules }: FormerInput) -> Self {
+    fn from(FormerInput { pipeline, stage, topic }: FormerInput) -> Self {
         Self {
             stage: format!("{pipeline}.{stage}"),
             pipeline,
@@ -72,7 +70,6 @@ impl From<FormerInput> for Input {
             sources: Vec::new(),
             has_rows: false,
             checks_inserts: false,
-            is_legacy: rules.is_legacy(),
             writer: Some(Writer::Caller),
             is_own: true,
             trust: Trust::Full,
@@ -202,7 +199,6 @@ pub fn inputs_of(specs: &[PipelineSpec], letter_topic: &str) -> Vec<Input> {
             sources: sources.clone(),
             has_rows: stage.reads_rows(),
             checks_inserts: spec.stages.iter().any(|reader| reader.takes_only_inserts(topic)),
-            is_legacy: stage.reading.rules.is_legacy(),
             writer: Some(Writer::Caller),
             is_own: true,
             trust: Trust::Full,

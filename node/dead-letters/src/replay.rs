@@ -58,13 +58,13 @@ impl Replay<'_> {
             format!("{:x}", BuildHasherDefault::<DefaultHasher>::new().hash_one(&access.inputs));
         let lanes = selected_lanes(&reader.topic, &request, &inputs_hash).await?;
         let group = request.filter.is_none().then(|| ReplayGroup::new(Arc::clone(&access.as_caller), name));
-        let may_skip_lock = access.inputs.iter().all(|input| input.is_legacy);
         let member = match &group {
             _ if request.dry_run => None,
             Some(group) => Some(group.lock(name).await?),
-            // A replay with a filter needs no right to the group. Only a Deny or another Kafka keeps the node out.
-            None => match ReplayGroup::new(Arc::clone(&access.as_node), name).lock(name).await {
-                Err(Refused(StatusCode::FORBIDDEN, _)) if may_skip_lock => None,
+            // A replay with a filter needs no right to the group. Another Kafka has no lock for such a user, and two
+            // replays at a time then send what they would send one after the other.
+            None => match ReplayGroup::new(Arc::clone(&access.for_lock), name).lock(name).await {
+                Err(Refused(StatusCode::FORBIDDEN, _)) => None,
                 locked => Some(locked?),
             },
         };

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_api::graph::NodeKind;
-use millstream_runtime::pipeline::{PipelineSpec, Rules, StageDefinition};
+use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use millstream_runtime::stage::REPARTITION_PREFIX;
 use serde::{Deserialize, Serialize};
 
@@ -156,7 +156,6 @@ pub struct FormerInput {
     pub pipeline: String,
     pub stage: String,
     pub topic: String,
-    pub rules: Rules,
 }
 
 /// Returns the inputs to which the letters of removed or changed parts can return.
@@ -172,12 +171,8 @@ pub fn former_inputs(snapshot: &Snapshot, letter_topic: &str) -> Vec<FormerInput
         let is_refused =
             refusing.iter().flat_map(|reader| &reader.from).any(|topic| part.from.contains(topic));
         if has_originals && takes_replays(&part) && !is_refused && part.kind != NodeKind::Source {
-            let input = |topic| FormerInput {
-                pipeline: part.pipeline.clone(),
-                stage: part.name.clone(),
-                topic,
-                rules: part.rules,
-            };
+            let input =
+                |topic| FormerInput { pipeline: part.pipeline.clone(), stage: part.name.clone(), topic };
             inputs.extend(part.from.into_iter().map(input));
         }
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use millstream_broker::ids::Principal;
 use millstream_broker::run::{HttpCaller, RunningBroker};
-use millstream_broker::security::Resource;
 use millstream_broker::security::acl::{AclFilter, Operation};
+use millstream_broker::security::{REPLAY_LOCK_PRINCIPAL, Resource};
 use millstream_dead_letters::access::{Access, client};
 use millstream_dead_letters::inputs::{Input, Trust, Writer, inputs_of};
 use millstream_pipelines::former_inputs;
@@ -78,8 +78,12 @@ fn on_broker(
     }
     let is_visible = |spec: &&PipelineSpec| caller.sees(Resource::Pipeline(&spec.name));
     access.specs.extend(specs.iter().filter(is_visible).cloned());
-    let trusted = HttpCaller { principal: caller.kafka_principal(), host: caller.address, is_trusted: true };
-    access.as_node = client(Arc::new(HttpCallerConnector { broker: Arc::clone(broker), client: trusted }));
+    let trusted = |principal| {
+        let trusted = HttpCaller { principal, host: caller.address, is_trusted: true };
+        client(Arc::new(HttpCallerConnector { broker: Arc::clone(broker), client: trusted }))
+    };
+    access.as_node = trusted(caller.kafka_principal());
+    access.for_lock = trusted(Principal::new(REPLAY_LOCK_PRINCIPAL));
     access.can_remember_origins = broker.metadata().image().level() >= ORIGINS_LEVEL;
     access
 }
