@@ -95,8 +95,13 @@ pub trait SchemaSource: Send + Sync {
         0
     }
 
-    /// True if the registry answers an import that reuses an id only when all earlier catch-ups are over 3 s old. Its other
-    /// functions must then answer from memory, and [`Self::revision`] must show each change.
+    /// Catches up, so that [`Self::revision`] shows all that was registered before this call.
+    fn update_revision(&self) -> Asked<'_, ()> {
+        self.catch_up()
+    }
+
+    /// True if the registry answers an import that reuses an id only when all earlier updates of the revision are over 3 s
+    /// old. A source that does not know its registry yet says so until the first update.
     fn delays_reuse(&self) -> bool {
         false
     }
@@ -126,7 +131,7 @@ impl Schemas {
         if self.confirmed.lock().is_some_and(|began| now < began + age_max) {
             return Ok(());
         }
-        self.source.catch_up().await?;
+        self.source.update_revision().await?;
         let mut confirmed = self.confirmed.lock();
         *confirmed = Some(now).max(*confirmed);
         Ok(())

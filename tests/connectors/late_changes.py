@@ -1,6 +1,10 @@
 """Inputs that change their kind, their partitions or their partitioner, and views that reject records."""
 
 import json
+from collections.abc import Callable
+from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
 from urllib.request import Request, urlopen
 
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -187,28 +191,30 @@ def test_a_replay_with_a_filter_takes_the_lock_without_a_right_to_the_group(_: N
 
 
 @not_in_gate
-def test_a_replay_with_a_filter_sends_nothing_without_the_lock(_: Node) -> None:
+def test_a_replay_with_a_filter_takes_the_lock_in_spite_of_a_deny(_: Node) -> None:
     authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-    settings = {"authorizer.class.name": authorizer, "allow.everyone.if.no.acl.found": "true"}
+    group = "millstream-dlq-replay.dead"
     replay = ["dlq", "replay", "dead", "--partition", "0"]
-    deny = ["--deny-principal", "User:ANONYMOUS", "--group", "millstream-dlq-replay.dead"]
-    with Node(settings) as node:
+    with Node({"authorizer.class.name": authorizer, "allow.everyone.if.no.acl.found": "true"}) as node:
         node.run("acl", "add", "--allow-principal", "User:ANONYMOUS", "--pipeline", "r")
         stage = builtin("jq", program='error("no")') | {"on_error": {"dead_letter": "dead"}}
         node.apply(pipeline("r", "r.in", stage) | {"topics": dict.fromkeys(["r.in", "r", "dead"], kept(1))})
         produce(node, "r.in", [(1, {"g": 1})])
         eventually(lambda: node.records("dead"), "the record is rejected")
         node.run("pipeline", "pause", "r")
-        node.run("acl", "add", *deny)
-        assert "millstream-dlq-replay.dead" in node.attempt(*replay).stderr
+        settings = {"group.id": group, "heartbeat.interval.ms": 14000, "session.timeout.ms": 15000}
+        other = Consumer({"bootstrap.servers": node.bootstrap} | settings)
+        other.subscribe(["dead"])
+        eventually(lambda: other.poll(0.1) or other.assignment(), "the group has a member")
+        node.run("acl", "add", "--deny-principal", "User:*", "--group", group)
+        assert "is running" in node.attempt(*replay).stderr
         equal(1, len(node.records("r.in")))
-        node.run("acl", "remove", *deny)
-        node.run(*replay)
+        other.close()
+        eventually(lambda: node.attempt(*replay).returncode == 0, "the member's session ends")
         equal(2, len(node.records("r.in")))
 
 
-@not_in_gate
-def test_a_worker_that_misses_an_import_does_not_decode_with_the_old_schema(_: Node) -> None:
+def miss_an_import(node: Node, flags: list[str], set_outage: Callable[[bool], object]) -> None:
     def registry(method: str, path: str, body: object = None) -> None:
         headers = {"Content-Type": "application/json"}
         request = Request(f"http://{node.admin}/registry/{path}", json.dumps(body).encode(), headers, method=method)
@@ -222,28 +228,56 @@ def test_a_worker_that_misses_an_import_does_not_decode_with_the_old_schema(_: N
         producer.produce("i.in", b"\0\0\0\0\x01\x0e")
         assert producer.flush(PATIENCE) == 0
 
+    workers = Workers()
+    workers.bootstrap, workers.flags = node.bootstrap, flags
+    file = pipeline("i", "i.in", builtin("decode", version="writer")) | {"topics": {"i.in": kept(1), "i": kept(1)}}
+    workers.file = workers.write(file)
+    node.run("topic", "create", "i.in", "-p", "1")
+    import_and_send("old")
+    try:
+        workers.start_worker(workers.admin)
+        until_equal(lambda: values(node, "i"), [{"old": 7}], "the first record is decoded")
+        set_outage(True)
+        registry("DELETE", "subjects/s")
+        registry("DELETE", "subjects/s?permanent=true")
+        import_and_send("new")
+        eventually(lambda: "schema registry" in str(workers.status()) or values(node, "i")[1:], "it is fetched")
+        set_outage(False)
+        eventually(lambda: values(node, "i")[1:], "the second record is decoded")
+        equal([{"old": 7}, {"new": 7}], values(node, "i"))
+    finally:
+        Node.__exit__(workers)
+
+
+@not_in_gate
+def test_a_worker_that_misses_an_import_does_not_decode_with_the_old_schema(_: Node) -> None:
     authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
     deny = ["--deny-principal", "User:ANONYMOUS", "--topic", "_schemas"]
     with Node({"authorizer.class.name": authorizer, "allow.everyone.if.no.acl.found": "true"}) as node:
-        workers = Workers()
-        workers.bootstrap = node.bootstrap
-        file = pipeline("i", "i.in", builtin("decode", version="writer")) | {"topics": {"i.in": kept(1), "i": kept(1)}}
-        workers.file = workers.write(file)
-        node.run("topic", "create", "i.in", "-p", "1")
-        import_and_send("old")
-        try:
-            workers.start_worker(workers.admin)
-            until_equal(lambda: values(node, "i"), [{"old": 7}], "the first record is decoded")
-            node.run("acl", "add", *deny)
-            registry("DELETE", "subjects/s")
-            registry("DELETE", "subjects/s?permanent=true")
-            import_and_send("new")
-            eventually(lambda: "schema registry" in str(workers.status()) or values(node, "i")[1:], "it is fetched")
-            node.run("acl", "remove", *deny)
-            eventually(lambda: values(node, "i")[1:], "the second record is decoded")
-            equal([{"old": 7}, {"new": 7}], values(node, "i"))
-        finally:
-            Node.__exit__(workers)
+        miss_an_import(node, [], lambda is_down: node.run("acl", "add" if is_down else "remove", *deny))
+
+
+@not_in_gate
+def test_a_worker_that_misses_an_import_behind_a_url_waits_for_it(node: Node) -> None:
+    outages = [False]
+
+    class Proxy(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            connection = HTTPConnection(node.admin, timeout=PATIENCE)
+            connection.request("GET", self.path)
+            answer = connection.getresponse()
+            self.send_response(503 if outages[-1] else answer.status)
+            self.end_headers()
+            self.wfile.write(answer.read())
+            connection.close()
+
+        def log_message(self, *_: object) -> None:
+            pass
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as proxy:
+        Thread(target=proxy.serve_forever, daemon=True).start()
+        miss_an_import(node, ["--registry", f"http://127.0.0.1:{proxy.server_port}/registry"], outages.append)
+        proxy.shutdown()
 
 
 def main() -> None:
@@ -251,13 +285,14 @@ def main() -> None:
         test_a_view_stops_only_the_parts_that_ask_for_it,
         test_a_filter_for_a_copy_stops_when_its_input_becomes_a_table,
         test_a_replay_with_a_filter_takes_the_lock_without_a_right_to_the_group,
-        test_a_replay_with_a_filter_sends_nothing_without_the_lock,
+        test_a_replay_with_a_filter_takes_the_lock_in_spite_of_a_deny,
         test_totals_on_captured_events_stop_at_a_dropped_change,
         test_a_copy_below_level_5_stops_at_a_row_that_was_overtaken,
         test_a_partitioned_look_up_stops_at_a_truncate_on_another_broker,
         test_a_partitioned_look_up_stops_at_a_truncate_from_before_compaction,
         test_the_state_shows_chosen_partitions_and_the_keys_of_versions,
         test_a_worker_that_misses_an_import_does_not_decode_with_the_old_schema,
+        test_a_worker_that_misses_an_import_behind_a_url_waits_for_it,
     ]
     with Node() as node:
         run_tests(tests, node)

@@ -35,7 +35,7 @@ pub struct Answer {
 }
 
 impl Answer {
-    fn json(value: impl Serialize) -> Self {
+    pub(crate) fn json(value: impl Serialize) -> Self {
         Self { status: 200, body: to_json(&value) }
     }
 }
@@ -90,6 +90,10 @@ impl Route {
             }
             _ => false,
         }
+    }
+
+    pub(crate) fn asks_for_revision(&self) -> bool {
+        self.method == "GET" && self.segments() == ["schemas", "revision"]
     }
 
     pub(crate) fn parses(&self) -> bool {

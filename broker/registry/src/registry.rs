@@ -40,6 +40,14 @@ struct Snapshot {
     end: LogEnd,
 }
 
+impl Snapshot {
+    /// Returns a number that changes with the log, and is the same on all nodes. Workers confirm their schemas with it.
+    fn revision(&self) -> Answer {
+        let revision = (self.end.log_id as u64).wrapping_add(self.end.offset.cast_unsigned());
+        Answer::json(serde_json::json!({ "revision": revision }))
+    }
+}
+
 pub struct Registry {
     log: Box<dyn Log>,
     snapshot: Mutex<Snapshot>,
@@ -104,6 +112,10 @@ impl Registry {
                 Ok(route) => route,
                 Err(error) => return error.into(),
             };
+            if route.asks_for_revision() {
+                let current = self.catch_up(Instant::now() + REQUEST_TIME_MAX).await;
+                return current.map_or_else(Answer::from, |current| current.revision());
+            }
             let (is_known, parses) = (route.names_known_id(&self.state()), route.parses());
             let decide: Decide<Answer> = Arc::new(move |state| route.decide(state, &*rights));
             let answered = async {

@@ -34,6 +34,17 @@ pub(crate) struct HttpSchemas {
 struct Remote {
     client: Client,
     ids: Mutex<Ids>,
+    vendor: Mutex<Vendor>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Vendor {
+    #[default]
+    Unknown,
+    /// Its last revision, and the round in which it was asked for.
+    Millstream { revision: u64, round: u64 },
+    /// It has no revisions, and reuses an id at once.
+    Other,
 }
 
 /// Knowledge that saves a request for each id of a flood of unknown ones.
@@ -56,7 +67,8 @@ struct Failed {
 
 impl HttpSchemas {
     pub(crate) fn new(address: RegistryAddress) -> Self {
-        let remote = Remote { client: Client::of_worker(address), ids: Mutex::default() };
+        let remote =
+            Remote { client: Client::of_worker(address), ids: Mutex::default(), vendor: Mutex::default() };
         Self { remote: Arc::new(remote), handle: Handle::current() }
     }
 
@@ -89,6 +101,30 @@ impl Remote {
             Ok(answer) => Ok(Some(answer)),
             Err(error) => failure_of(error).map_or(Ok(None), Err),
         }
+    }
+
+    fn begin_round(&self) -> u64 {
+        let mut ids = self.ids.lock();
+        *ids = Ids { known: ids.known, round: ids.round + 1, misses: 0, highest: None };
+        ids.round
+    }
+
+    fn update_revision(&self) -> Result<(), Failed> {
+        let round = self.begin_round();
+        let revision = match self.get::<Value>("/schemas/revision") {
+            Err(failed) if failed.status.is_none_or(|status| status >= 500) => return Err(failed),
+            answer => answer.ok().flatten().and_then(|answer| answer["revision"].as_u64()),
+        };
+        let mut vendor = self.vendor.lock();
+        match (*vendor, revision) {
+            (Vendor::Millstream { round: later, .. }, Some(_)) if later > round => {}
+            (_, Some(revision)) => *vendor = Vendor::Millstream { revision, round },
+            (Vendor::Millstream { .. }, None) => {
+                return Err(Failed { status: None, reason: "it no longer tells its revision".to_owned() });
+            }
+            (_, None) => *vendor = Vendor::Other,
+        }
+        Ok(())
     }
 
     fn is_beyond(&self, id: u32) -> bool {
@@ -173,9 +209,23 @@ impl Remote {
 
 impl SchemaSource for HttpSchemas {
     fn catch_up(&self) -> Asked<'_, ()> {
-        let mut ids = self.remote.ids.lock();
-        *ids = Ids { known: ids.known, round: ids.round + 1, misses: 0, highest: None };
+        self.remote.begin_round();
         Box::pin(async { Ok(()) })
+    }
+
+    fn update_revision(&self) -> Asked<'_, ()> {
+        self.ask(Remote::update_revision)
+    }
+
+    fn revision(&self) -> u64 {
+        match *self.remote.vendor.lock() {
+            Vendor::Millstream { revision, .. } => revision,
+            Vendor::Unknown | Vendor::Other => 0,
+        }
+    }
+
+    fn delays_reuse(&self) -> bool {
+        *self.remote.vendor.lock() != Vendor::Other
     }
 
     fn schema(&self, key: SchemaKey) -> Asked<'_, Option<Schema>> {
