@@ -9,23 +9,39 @@ use millstream_record::{Header, RecordBody};
 use crate::batch::{InputBatch, Span, put_body};
 
 const REJECTED_HEADER: &str = "millstream.rejected";
+/// The headers that place and order a change begin like this.
+const KEPT_HEADERS: [&str; 4] = ["millstream.", "cdc.", "postgres.", "__"];
 
-/// Appends the tombstone for a row.
+/// Appends the tombstone for a row. It lacks the user's headers, because it passes no plugin that could hide them.
 pub(crate) fn put_rejected_row(row: RecordBody<'_>, payload: &mut Vec<u8>) -> Span {
     let (key, _, headers) = row.fields();
-    put_body(
-        payload,
-        key,
-        None,
-        headers.chain([Header { key: REJECTED_HEADER.as_bytes(), value: Some(&[]) }]),
-    )
+    let mark = Header { key: REJECTED_HEADER.as_bytes(), value: Some(&[]) };
+    let kept = headers.filter(|header| {
+        header.key != REJECTED_HEADER.as_bytes()
+            && KEPT_HEADERS.iter().any(|start| header.key.starts_with(start.as_bytes()))
+    });
+    // In a shuffle, the host's own headers must stay the last ones.
+    put_body(payload, key, None, std::iter::once(mark).chain(kept))
+}
+
+/// True for a tombstone with the header of a rejected row.
+pub(crate) fn is_marked(record: RecordBody<'_>) -> bool {
+    let (_, value, headers) = record.fields();
+    value.is_none() && headers.last_of(REJECTED_HEADER.as_bytes()).is_some()
 }
 
 pub(crate) fn is_rejected_row(record: RecordBody<'_>) -> bool {
-    let (_, value, headers) = record.fields();
-    let has = |name: &str| headers.clone().any(|header| header.key == name.as_bytes());
     // A plugin that adds rows up may have copied the headers of this tombstone to that of an empty group.
-    value.is_none() && has(REJECTED_HEADER) && !has(ROW_HEADER)
+    is_marked(record) && record.fields().2.last_of(ROW_HEADER.as_bytes()).is_none()
+}
+
+pub(crate) fn may_have_rejected_rows(input: &InputBatch) -> bool {
+    input.may_have_header(REJECTED_HEADER)
+}
+
+/// True for a captured insert, which replaces no earlier version unless compaction has removed a delete.
+pub(crate) fn is_insert(record: RecordBody<'_>) -> bool {
+    record.fields().2.last_of(CHANGE_HEADER.as_bytes()).is_some_and(|mark| mark.value == Some(b"c"))
 }
 
 /// Returns the input of a sink, which keeps the last version that it has got.
@@ -41,7 +57,7 @@ pub(crate) fn for_events(input: InputBatch) -> InputBatch {
 }
 
 fn without(input: InputBatch, is_skipped: impl Fn(RecordBody<'_>) -> bool) -> InputBatch {
-    if !input.may_have_header(REJECTED_HEADER) {
+    if !may_have_rejected_rows(&input) {
         return input;
     }
     let kept = (0..input.len()).filter(|at| !is_skipped(input.fields(&input.records[*at])));

@@ -92,7 +92,7 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     // Links the interfaces that the modules below offer to plugins.
     ("loader", "engine plugin runner"),
     // Plugins in the path of produce and fetch. Their dead letters are written in the same way as a runner's records.
-    ("inline", "batch limits plugin runner stage"),
+    ("inline", "batch limits plugin rejected_rows runner stage"),
     // A source or a sink is a stage whose plugin runs by itself and calls the host, also for HTTP requests.
     // The queue of a sink parks its records in state.
     (

@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use millstream_record::RecordBody;
+
 use crate::batch::{InputBatch, InputError, Span, UNCOMPRESSED_BYTES_MAX};
 use crate::plugin::PluginError;
+use crate::rejected_rows::is_marked;
 use crate::stage::{Chain, OnError, Rejection};
 
 /// The result of a batch.
@@ -161,7 +164,10 @@ pub(super) fn answer(
     let is_rejected = |origin: u32| rejected.binary_search_by_key(&origin, |of| of.origin).is_ok();
     let mut records = InlineRecords { rejected: rejected.len(), ..InlineRecords::default() };
     let (mut unchanged, mut order) = (rejected.is_empty(), InlineOrder::new(input.partition));
-    for record in output.records().filter(|record| !is_rejected(record.origin)) {
+    // The view of a table has a tombstone in the place of a rejected row.
+    for record in
+        output.records().filter(|of| !is_rejected(of.origin) || is_marked(RecordBody::trusted(of.body)))
+    {
         if let Err(message) = order.check(record.origin, record.partition) {
             let plugin = chain.last_name().unwrap_or_default();
             return Err(InlineError::Answer { plugin, message: message.to_owned() });

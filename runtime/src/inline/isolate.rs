@@ -84,21 +84,22 @@ impl Worker {
         input: &InputBatch,
         found: Vec<Rejection>,
     ) -> Result<Mapped, InlineError> {
-        let mut halving = Halving::new(parts_between(input.len(), &found).into_iter());
+        let mut halving = Halving::new(parts_around(input.len(), &found).into_iter());
         let mut whole = InlineRecords::default();
         whole.rejected = found.len();
         let mut last_rejection = found.last().map(|rejection| Arc::clone(&rejection.reason));
         // A batch can have millions of records, so rejections are collected only if they are written.
-        let mut rejections = Vec::new();
         let writes_letters = self.context.letters.is_some();
-        if writes_letters {
-            rejections.extend(found);
-        }
+        let mut rejections = if writes_letters { found.clone() } else { Vec::new() };
         let deadline = self.context.shared.clock.monotonic() + SEARCH_TIME_MAX;
         let mut crashes = 0;
         while let Some(range) = halving.next_part() {
             let part = input.slice(range.clone());
             let start = u32::try_from(range.start).expect("a batch's records are counted by an i32");
+            if found.binary_search_by_key(&start, |known| known.origin).is_ok() {
+                self.delete_row(&part, &mut whole).await?;
+                continue;
+            }
             let chains = self.chains.as_mut().expect("they were started before");
             if range.len() > chains.of(input.partition).records_max() && halving.halve(&range) {
                 continue;
@@ -143,20 +144,39 @@ impl Worker {
                 last_rejection = Some(reason);
             }
             self.restart(input.partition, plugin).await?;
+            if range.len() == 1 {
+                self.delete_row(&part, &mut whole).await?;
+            }
         }
         if let Some(reason) = last_rejection {
             self.context.shared.set_last_rejection(&reason);
         }
         Ok(Mapped { answer: InlineAnswer::Records(whole), rejections })
     }
+
+    /// Appends a tombstone in the place of a record that crashes a plugin, if it is a row in the view of a table.
+    async fn delete_row(&mut self, row: &InputBatch, whole: &mut InlineRecords) -> Result<(), InlineError> {
+        let chain = self.chains.as_mut().expect("they were started before").of_mut(row.partition);
+        if !chain.replaces_row(row, 0) {
+            return Ok(());
+        }
+        let mapped = chain.transform_failed(row, &[]).await;
+        if let Err((_, error)) = mapped {
+            let reason =
+                format!("a plugin fails at the key of a row, so readers would keep the old row: {error}");
+            return Err(self.without_instances(reason));
+        }
+        whole.append(row, answer(chain, row, &OnError::Skip)?);
+        Ok(())
+    }
 }
 
-/// Returns the ranges of records between those in `found`.
-fn parts_between(count: usize, found: &[Rejection]) -> Vec<Range<usize>> {
+/// Returns a range for each record in `found`, and the ranges between them.
+fn parts_around(count: usize, found: &[Rejection]) -> Vec<Range<usize>> {
     let (mut parts, mut start) = (Vec::new(), 0);
     for rejection in found {
         let index = rejection.origin as usize;
-        parts.push(start..index);
+        parts.extend([start..index, index..index + 1]);
         start = index + 1;
     }
     parts.push(start..count);

@@ -109,16 +109,19 @@ fn checked_keys(stage: &StageDefinition) -> Option<CheckedKeys> {
 fn plan_rejected_rows(spec: &PipelineSpec, stage: &StageDefinition, keys: &mut KeyUse) {
     let (plan, part) = (spec.plan.as_deref(), stage.name_in_file());
     keys.skips_rejected_rows = !stage.reads_rows() && !plan.is_some_and(|plan| plan.copies_table(part));
-    let (Some(plan), [(topic, _)]) = (plan, &stage.to[..]) else { return };
-    let is_chain = stage.position == Position::Stream && stage.runner.is_none() && stage.piece.is_none();
-    let writes_table = plan.writes_table(part) && plan.kind_of(topic) == Some("table");
-    if stage.reading.rules.is_legacy()
-        || !is_chain
-        || !writes_table
-        || stage.repartition == Some(Repartition::Writer)
-    {
+    let is_chain = stage.runner.is_none() && stage.piece.is_none();
+    let Some(plan) = plan.filter(|_| is_chain && !stage.reading.rules.is_legacy()) else { return };
+    if stage.repartition == Some(Repartition::Writer) {
+        keys.table_outputs = u64::from(keys.broadcasts);
         return;
     }
+    // A view names its source in `to`.
+    let is_table = |topic: &str| stage.position == Position::View || plan.kind_of(topic) == Some("table");
+    let table_outputs = bits(stage.to.iter().map(|(topic, _)| is_table(topic)));
+    if table_outputs == 0 || !plan.writes_table(part) || stage.position == Position::Ingest {
+        return;
+    }
+    keys.table_outputs = table_outputs;
     let computing = stage.plugins.iter().rposition(|used| used.step.description.writes.is_some());
     keys.marks_rejected_rows = bits(stage.plugins.iter().enumerate().map(|(at, used)| {
         let gets_rows = computing.is_none_or(|computing| at > computing);

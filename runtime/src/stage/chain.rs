@@ -399,7 +399,8 @@ impl Chain {
             }
             let arguments = link.is_function.then(|| functions::arguments(current));
             let given = arguments.as_ref().unwrap_or(current);
-            let result = link.call(given, input.len() == 1, &self.topics, &self.clock).await;
+            let result =
+                link.call_without_rejected_rows(given, input.len() == 1, &self.topics, &self.clock).await;
             // The changes are taken even after an error: a state that is in use can't be closed, and this instance may
             // not be called again.
             let changes = link.instance.end_state();

@@ -165,6 +165,8 @@ pub struct KeyUse {
     pub feeds_copy: bool,
     /// A bit for each other plugin whose rejected rows become tombstones that sinks skip.
     pub marks_rejected_rows: u64,
+    /// A bit for each output topic that gets those tombstones, also for the rows that a topic refuses.
+    pub table_outputs: u64,
     /// True if it reads no table, and so skips those tombstones, too.
     pub skips_rejected_rows: bool,
     /// The records of its input that must reach a sink in the order of their keys.

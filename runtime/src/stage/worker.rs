@@ -11,6 +11,7 @@ pub(super) mod processor;
 mod rest;
 mod starts;
 mod state_limit;
+mod table_outputs;
 mod timers;
 pub(super) mod unit;
 mod whole_records;

@@ -47,6 +47,10 @@ impl Deleter {
         }
     }
 
+    pub(super) fn follows_table(&self) -> bool {
+        self.deletes != Deletes::Ignored
+    }
+
     /// Completes the outputs of a call. Returns the reason if they can't be those of a table.
     pub(super) fn complete(&mut self, input: &InputBatch, out: &mut Transformed) -> Result<(), String> {
         if self.deletes == Deletes::Ignored {

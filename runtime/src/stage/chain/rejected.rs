@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millstream_description::{CHANGE_HEADER, Keys};
+use millstream_description::Keys;
 use millstream_record::RecordBody;
 
 use super::deletes::with_tombstones;
@@ -12,21 +12,23 @@ use crate::batch::{InputBatch, Span};
 use crate::clock::SharedClock;
 use crate::outputs::{OutputRecord, Transformed};
 use crate::plugin::PluginError;
-use crate::rejected_rows::put_rejected_row;
+use crate::rejected_rows::{is_insert, is_rejected_row, may_have_rejected_rows, put_rejected_row};
 use crate::stage::rejection::Rejection;
 
 impl Chain {
     /// True if totals may have an earlier version of this record's row.
-    pub(in crate::stage) fn replaces_row(&self, input: &InputBatch, index: u32) -> bool {
+    pub(crate) fn replaces_row(&self, input: &InputBatch, index: u32) -> bool {
         let record = input.fields(&input.records[index as usize]);
         if self.deleting_plugins == 0 {
-            return self.links.first().is_some_and(|first| first.marks(record)) && self.timers_ms.is_none();
+            let keeps_keys = self.links.iter().all(|link| !link.deleter.has_changed_keys);
+            let is_marked = self.links.first().is_some_and(|first| first.marks(record));
+            return is_marked && keeps_keys && self.timers_ms.is_none();
         }
         self.timers_ms.is_none() && !(self.feeds_copy && is_insert(record))
     }
 
     /// Maps a tombstone in the place of a single row at which a plugin has failed.
-    pub(in crate::stage) async fn transform_failed(
+    pub(crate) async fn transform_failed(
         &mut self,
         row: &InputBatch,
         rejections: &[Rejection],
@@ -89,6 +91,32 @@ impl Link {
         self.marks_rejected_rows && record.key().is_some() && !is_new() && !self.deleter.has_changed_keys
     }
 
+    /// Maps records, but passes the tombstones of rejected rows on by itself: a plugin that maps rows may not expect any.
+    pub(super) async fn call_without_rejected_rows(
+        &mut self,
+        input: &InputBatch,
+        has_one_origin: bool,
+        topics: &[Arc<str>],
+        clock: &SharedClock,
+    ) -> Result<(), PluginError> {
+        let maps_rows = self.marks_rejected_rows || self.deleter.follows_table();
+        if !maps_rows || self.description.keys == Keys::Converted || !may_have_rejected_rows(input) {
+            return self.call(input, has_one_origin, topics, clock).await;
+        }
+        let (marks, outputs): (Vec<_>, Vec<_>) = (0..input.count())
+            .map(|index| OutputRecord { index, ..OutputRecord::default() })
+            .partition(|of| is_rejected_row(input.fields(&input.records[of.index as usize])));
+        let others = Transformed { outputs, ..Transformed::default() };
+        self.call(&next_input(input, &others), has_one_origin, topics, clock).await?;
+        let indexes = self.out.outputs.iter_mut().map(|output| &mut output.index);
+        for index in indexes.chain(self.out.rejected.iter_mut().map(|rejected| &mut rejected.index)) {
+            *index = others.outputs[*index as usize].index;
+        }
+        self.out.outputs.extend(marks);
+        self.out.outputs.sort_by_key(|output| output.index);
+        Ok(())
+    }
+
     /// Gives each row that the last call has rejected a [tombstone](crate::rejected_rows) as its output.
     pub(super) async fn mark_rejected(
         &mut self,
@@ -97,10 +125,7 @@ impl Link {
         clock: &SharedClock,
     ) -> Result<(), PluginError> {
         let mut rows = Vec::from_iter(self.out.rejected.iter().map(|rejected| rejected.index));
-        rows.retain(|index| {
-            let record = input.fields(&input.records[*index as usize]);
-            self.marks(record) && record.fields().1.is_some()
-        });
+        rows.retain(|index| self.marks(input.fields(&input.records[*index as usize])));
         if rows.is_empty() {
             return Ok(());
         }
@@ -125,10 +150,6 @@ impl Link {
         self.out.outputs.sort_by_key(|output| output.index);
         Ok(())
     }
-}
-
-fn is_insert(record: RecordBody<'_>) -> bool {
-    record.fields().2.last_of(CHANGE_HEADER.as_bytes()).is_some_and(|mark| mark.value == Some(b"c"))
 }
 
 /// Returns the tombstones for the rows with these indexes.

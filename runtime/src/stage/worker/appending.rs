@@ -8,15 +8,17 @@ use millstream_port::FetchedPartition;
 use millstream_record::{RecordBatch, RecordBody};
 
 use super::processor::{BatchProcessor, Halt};
+use super::table_outputs::push_tombstones;
 use super::unit::BatchCounts;
 use crate::batch::{InputBatch, InputError};
-use crate::stage::Deletes;
+use crate::rejected_rows::is_marked;
 use crate::stage::observe::tap::{TapFate, TappedBatch};
 use crate::stage::output::assemble::Placing;
 use crate::stage::rejection::Rejection;
 use crate::stage::rejection::encoding::Original;
 use crate::stage::spec::{KeyUse, OnError};
 use crate::stage::status::StageFailure;
+use crate::stage::{Deletes, has_bit};
 
 impl BatchProcessor {
     /// Adds the outputs and dead letters of a batch to the unit, all of them or none. Returns the number of rejected
@@ -25,8 +27,7 @@ impl BatchProcessor {
         self.shared.feed_batch(input);
         self.chains.of_mut(input.partition).forget_answers(input);
         self.outage_wait = Duration::ZERO;
-        let KeyUse { is_always_hashed, partitioner, broadcasts, deleting_plugins, deletes, .. } =
-            self.shared.spec.keys;
+        let KeyUse { is_always_hashed, partitioner, broadcasts, table_outputs, .. } = self.shared.spec.keys;
         let placing = Placing {
             stays_with: (!is_always_hashed).then(|| self.input_partitions(input)),
             partitioner,
@@ -45,35 +46,26 @@ impl BatchProcessor {
         } else {
             self.apply_on_error(input, &rejections, now_ms)?
         };
-        let output = self.chains.of(input.partition).output(input);
         if self.shared.taps.is_open() {
-            let batch = TappedBatch {
-                input,
-                output: Some(&output),
-                rejections: &rejections,
-                rejected: self.shared.spec.on_error.fate(),
-                without_output: TapFate::Dropped,
-            };
-            let name = |index: usize| self.chains.of(input.partition).plugin_name(index).to_owned();
-            self.shared.taps.show(&batch, name, |record| {
-                let (topic, partition) = self.unit.assembler.place(input, placing, record);
-                (Arc::clone(topic), partition)
-            });
+            self.show_in_taps(input, &rejections, placing);
         }
-        let has_rows = self.needs_outputs() || deleting_plugins > 0 || deletes.contains(&Deletes::Checked);
+        let output = self.chains.of(input.partition).output(input);
+        let has_rows = self.keeps_outputs_of_rejected();
         let is_rejected = |origin| {
             let found = rejections.binary_search_by_key(&origin, |rejection| rejection.origin);
             found.is_ok_and(|at| rejections[at].output.is_none())
         };
-        let marks_rejected_rows = self.shared.spec.keys.marks_rejected_rows != 0;
-        let is_mark = |body| marks_rejected_rows && RecordBody::trusted(body).fields().1.is_none();
+        let (keys, has_several_topics) = (&self.shared.spec.keys, self.shared.spec.to.len() > 1);
         let mut moves = false;
         let assembler = &mut self.unit.assembler;
         for record in output.records() {
-            // The outputs of a rejected row are those of its tombstone.
-            if (has_rows || !is_rejected(record.origin) || is_mark(record.body))
-                && (refused.is_empty() || assembler.takes_output(&record, now_ms).is_ok())
-            {
+            let is_refused = !refused.is_empty() && assembler.takes_output(&record, now_ms).is_err();
+            let is_left_out = !has_rows && is_rejected(record.origin);
+            let is_mark =
+                || (is_left_out || has_several_topics) && is_marked(RecordBody::trusted(record.body));
+            if table_outputs != 0 && (is_refused || is_mark()) {
+                moves |= push_tombstones(assembler, keys, (input, placing), &record, now_ms);
+            } else if !is_refused && !is_left_out {
                 moves |= assembler.push(input, placing, &record) != input.partition;
             }
         }
@@ -93,6 +85,22 @@ impl BatchProcessor {
         Ok(rejected)
     }
 
+    fn show_in_taps(&self, input: &InputBatch, rejections: &[Rejection], placing: Placing) {
+        let output = self.chains.of(input.partition).output(input);
+        let batch = TappedBatch {
+            input,
+            output: Some(&output),
+            rejections,
+            rejected: self.shared.spec.on_error.fate(),
+            without_output: TapFate::Dropped,
+        };
+        let name = |index: usize| self.chains.of(input.partition).plugin_name(index).to_owned();
+        self.shared.taps.show(&batch, name, |record| {
+            let (topic, partition) = self.unit.assembler.place(input, placing, record);
+            (Arc::clone(topic), partition)
+        });
+    }
+
     /// A task learns of added partitions after the cut. Until then, it would keep a moved row in the wrong partition.
     fn input_partitions(&self, input: &InputBatch) -> i32 {
         let cuts = self.shared.cut_source().and_then(|flows| flows.cuts(&input.topic));
@@ -100,13 +108,24 @@ impl BatchProcessor {
         self.topology.partitions_behind(input).max(after_cuts.unwrap_or(0))
     }
 
+    /// True if the outputs of a rejected record are those of its tombstone, or the results for other rows of a table.
+    fn keeps_outputs_of_rejected(&self) -> bool {
+        let keys = &self.shared.spec.keys;
+        let computes_table = keys.table_outputs != 0 && !has_bit(keys.marks_rejected_rows, 0);
+        let deletes_rows = keys.deleting_plugins > 0 || keys.deletes.contains(&Deletes::Checked);
+        self.needs_outputs() || deletes_rows || computes_table
+    }
+
     fn needs_outputs(&self) -> bool {
         self.shared.spec.keys.piece.is_some_and(|piece| piece.needs_outputs)
     }
 
-    /// Returns the outputs that their topics do not take. Fails if a query can't do without them.
+    /// Returns the outputs that their topics do not take. Fails if a query or a table can't do without them.
     fn refused_outputs(&self, input: &InputBatch, now_ms: i64) -> Result<Vec<Rejection>, Box<StageFailure>> {
         let refused = self.unit.assembler.check(&self.chains.of(input.partition).output(input), now_ms);
+        if !refused.is_empty() {
+            self.check_keyless_changes(input, now_ms)?;
+        }
         let Some(first) = refused.first().filter(|_| self.needs_outputs()) else { return Ok(refused) };
         // A remedy follows the semicolon, and `on_error` is none here.
         let reason = first.reason.split(';').next().unwrap_or_default();

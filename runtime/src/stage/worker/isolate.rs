@@ -72,7 +72,9 @@ impl BatchProcessor {
             }
             if part.len() == 1 && self.chains.of(input.partition).replaces_row(&part, 0) {
                 let (key, value, _) = part.fields(&part.records[0]).fields();
-                if key.and(value).is_none() || failed_row.is_some() {
+                // An ordinary delete must pass the plugin. The tombstone of a rejected row need not.
+                let needs_delete = self.shared.spec.keys.deleting_plugins > 0;
+                if (needs_delete && key.and(value).is_none()) || failed_row.is_some() {
                     let why = format!(
                         "it fails at a delete or at a change without a key, so results would keep the old row: correct the \
                          plugin, or raise its limits: {error}"
