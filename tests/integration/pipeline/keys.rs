@@ -128,14 +128,12 @@ fn a_dead_letter_behind_by_names_the_place_in_the_input() {
 }
 
 #[test]
-fn a_join_of_two_kinds_of_clients_stops_until_it_has_by() {
+fn a_join_of_two_kinds_of_clients_finds_all_pairs() {
     let node = start(JOIN);
     send_ids(&node, "orders", CRC32, 0..60);
     send_ids(&node, "payments", CRC32, 0..20);
     check_pairs(&node, 20);
     send_ids(&node, "payments", MURMUR2, 20..60);
-    check_stops(&node, "by: $key");
-    succeed(&try_apply(&node, &format!("{JOIN}    by: $key\n")));
     check_pairs(&node, 60);
 }
 

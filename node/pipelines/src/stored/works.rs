@@ -37,7 +37,8 @@ pub(crate) fn work_of(document: &PipelineDocument, spec: &PipelineSpec, part: &P
     for stage in stages_of(spec, &part.name) {
         work.push(json!(format!("{:?} {:?}", stage.time.field, stage.reading.stated)));
         // An edition decides which keys are equal.
-        if spec.edition > 1 && stage.repartition.is_some() && stage.sql.is_none() {
+        let compares = stage.repartition.is_some() || stage.descriptions().any(|of| of.groups.is_some());
+        if spec.edition > 1 && compares && stage.sql.is_none() {
             work.push(json!(spec.edition));
         }
         for used in &stage.plugins {

@@ -158,6 +158,12 @@ impl Held {
         self.parts().nth(1).flatten()
     }
 
+    pub fn header(&self, name: &str) -> Option<&[u8]> {
+        let mut parts = self.parts().skip(3);
+        let mut headers = std::iter::from_fn(|| parts.next().zip(parts.next()));
+        headers.find(|(own, _)| *own == Some(name.as_bytes()))?.1
+    }
+
     /// Makes the record of a timer's output, which has no value and no headers so far.
     pub fn restore<'o, 'r>(&'r self, output: RecordBuilder<'o, 'r>) -> RecordBuilder<'o, 'r> {
         let mut output = output.timestamp(self.at).null_key();

@@ -9,10 +9,7 @@ use serde_json::value::RawValue;
 /// Returns `7` for `"7"` and `{"id":7}`, and `["a",7]` for `{"shop":"a","id":7}`. Other keys stay as they are.
 /// With `keeps_names`, an object with several fields stays one, in which their order does not matter.
 pub fn plain_key(key: &[u8], keeps_names: bool) -> Result<Vec<u8>> {
-    let is_json = matches!(key, [b'{' | b'[' | b'"', ..])
-        && check_json_nesting(key).is_ok()
-        && serde_json::from_slice::<IgnoredAny>(key).is_ok();
-    let Some(json) = str::from_utf8(key).ok().filter(|_| is_json) else { return Ok(key.to_vec()) };
+    let Some(json) = json_of(key) else { return Ok(key.to_vec()) };
     let (names, values): (Vec<_>, Vec<_>) =
         if json.starts_with('{') { json_members(json)?.unzip() } else { (Vec::new(), vec![json.trim_end()]) };
     match values[..] {
@@ -21,6 +18,24 @@ pub fn plain_key(key: &[u8], keeps_names: bool) -> Result<Vec<u8>> {
         [text] if text.starts_with('"') => key_of_values(&values).map(String::into_bytes),
         _ => with_key_parts(&key_of_values(&values)?).map(String::into_bytes),
     }
+}
+
+/// Returns the fields of a key that is an object, in the order in which it has them.
+pub fn names_in_key(key: &[u8]) -> Result<Vec<String>> {
+    let Some(json) = key.starts_with(b"{").then(|| json_of(key)).flatten() else { return Ok(Vec::new()) };
+    let (names, values): (Vec<_>, Vec<_>) = json_members(json)?.unzip();
+    match values[..] {
+        [_, payload] if names == ["schema", "payload"] => names_in_key(payload.as_bytes()),
+        _ => Ok(names.into_iter().map(String::from).collect()),
+    }
+}
+
+/// Returns a key that is a JSON object, array or string.
+fn json_of(key: &[u8]) -> Option<&str> {
+    let is_json = matches!(key, [b'{' | b'[' | b'"', ..])
+        && check_json_nesting(key).is_ok()
+        && serde_json::from_slice::<IgnoredAny>(key).is_ok();
+    is_json.then(|| str::from_utf8(key).ok()).flatten()
 }
 
 /// Replaces each value of a canonical array or object by its [`key_part`].

@@ -3,15 +3,17 @@
 //! It has the shuffle, the keys and the TRUNCATEs of tables, for `regroup`, `rekey`, `aggregate`, `join` and `top`.
 //! Only one task writes each key of their results.
 
+pub mod columns;
 mod key;
 mod made_with;
 pub mod shuffle;
 mod truncates;
+pub mod twins;
 
 use millstream_sdk::description::{Origin, ROW_HEADER, UNCHANGED};
 use millstream_sdk::prelude::*;
 
-pub use key::{key_of_values, plain_key, prefix_of, with_key_parts};
+pub use key::{key_of_values, names_in_key, plain_key, prefix_of, with_key_parts};
 pub use made_with::{MadeWith, changed};
 pub use truncates::Truncates;
 

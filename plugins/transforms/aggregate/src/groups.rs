@@ -9,6 +9,7 @@ use millstream_sdk::{JsonFields, find_byte};
 use millstream_value::search::is_equal;
 use record_identity::{Types, canonical};
 use serde_json::value::RawValue;
+use table_rows::twins;
 
 use crate::config::GroupBy;
 
@@ -51,7 +52,12 @@ impl Ambiguous<'_> {
 
     /// Returns the key that the result of the text has while both groups exist.
     pub(crate) fn key_of_text(&self) -> Vec<u8> {
-        [b"[\"", self.bare, b"\"]"].concat()
+        twins::key_of_text(self.bare)
+    }
+
+    /// Returns the key of the state of the group whose result has that key, too.
+    pub(crate) fn third(&self) -> Vec<u8> {
+        [self.start.as_bytes(), &twins::json_of_third(self.bare), b"}"].concat()
     }
 }
 
@@ -112,15 +118,16 @@ impl Groups {
             [bare @ .., _] => (bare, false),
             [] => return None,
         };
-        // Dates, addresses and ids begin with a digit, too.
-        let is_number = matches!(bare, [b'-' | b'0'..=b'9', ..])
-            && (!is_text
-                || str::from_utf8(bare).is_ok_and(|text| millstream_sdk::Number::parse(text).is_some()));
-        (is_number || matches!(bare, b"null" | b"true" | b"false")).then_some(Ambiguous {
-            start,
-            bare,
-            is_text,
-        })
+        let is_ambiguous = !is_text || twins::spells_value(bare);
+        is_ambiguous.then_some(Ambiguous { start, bare, is_text })
+    }
+
+    /// Returns the keys of the twins 404 and `"404"` for the group of the text `["404"]`.
+    pub(crate) fn twins_of_third(&self, group: &[u8]) -> Option<[Vec<u8>; 2]> {
+        let Self::Fields(fields) = self else { return None };
+        let ([GroupField { start, .. }], [.., b']', b'"', b'}']) = (&fields[..], group) else { return None };
+        let bare = twins::value_in_third(group.get(start.len()..group.len() - 1)?)?;
+        Some([true, false].map(|is_text| Ambiguous { start, bare, is_text }.twin()))
     }
 
     /// Returns the names of the fields as a JSON array, if there are several.

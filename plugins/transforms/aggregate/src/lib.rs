@@ -20,6 +20,7 @@
 //! Each value is made of `Totals`, which several values can share: an average and a sum need the same ones. A
 //! record's JSON is read once, by [`JsonFields`].
 
+mod collisions;
 mod comparison;
 mod config;
 mod description;
@@ -144,6 +145,8 @@ impl Transform for Aggregate {
             ));
         }
         summary.begins_missing_totals = window.is_none();
+        let types = Types::open(by.iter().flatten().map(|field| field.path.as_str()))?;
+        types.iter().for_each(|types| summary.keep_types(types));
         let summary = Rc::new(summary);
         let mut expected = BTreeMap::new();
         let mut paths = BTreeMap::new();
@@ -156,7 +159,6 @@ impl Transform for Aggregate {
         let expects_envelopes = paths.keys().any(|path| path.split(['.', '/']).any(|step| step == "after"));
         let table = Table::open(by.as_deref(), &summary, paths)?;
         let unused = open(if window.is_some() { TOTALS } else { WINDOWS })?;
-        let types = Types::open(by.iter().flatten().map(|field| field.path.as_str()))?;
         let made_with = MadeWith::open(by, window.is_some(), emit, unused)?;
         let memory = match window {
             Some(window) => Memory::Windows(Box::new(windows(window, &summary)?)),
@@ -390,6 +392,7 @@ impl Aggregate {
         [own, of_twin]: [Option<Totals>; 2],
         out: &mut Output<'_>,
     ) -> Result<()> {
+        self.check_key_of_text(group, None)?;
         let Some(ambiguous) = self.groups.ambiguous(group) else { return Ok(()) };
         let key_of_text = ambiguous.key_of_text();
         let mut both = [(group.to_vec(), own), (ambiguous.twin(), of_twin)];
@@ -409,6 +412,7 @@ impl Aggregate {
         totals: Option<Totals>,
         out: &mut Output<'_>,
     ) -> Result<()> {
+        self.check_usual_key(group, None)?;
         let json = &mut self.json;
         json.clear();
         let usual = self.groups.begin_output(group, json).ok_or_else(|| changed("another `by`"))?;
@@ -472,6 +476,10 @@ impl Aggregate {
         Window { start, end, value }: Window<Totals>,
         out: &mut Output<'_>,
     ) -> Result<()> {
+        match key {
+            Some(_) => self.check_key_of_text(group, Some((start, end)))?,
+            None => self.check_usual_key(group, Some((start, end)))?,
+        }
         let json = &mut self.json;
         json.clear();
         let usual = self.groups.begin_output(group, json).ok_or_else(|| changed("another `by`"))?;

@@ -35,7 +35,7 @@ struct Settings {
     /// Whether there are groups that are no texts, and groups that are texts. It is set for the first [`Ambiguous`] one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     forms: Option<[bool; 2]>,
-    /// True if `7` and `"7"` are one group.
+    /// True if `7` and `"7"` are one value.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     ignores_quotes: bool,
 }
@@ -47,7 +47,7 @@ impl MadeWith {
         emit: Emit,
         unused: State<Bytes>,
     ) -> Result<Self> {
-        let ignores_quotes = by.is_some() && record_identity::ignores_quotes();
+        let ignores_quotes = record_identity::ignores_quotes();
         let present =
             Settings { by, has_window, has_held_back: emit == Emit::Close, forms: None, ignores_quotes };
         Ok(Self { present, store: State::open_format(SETTINGS, Format::new(FORMAT))?, unused, checked: None })

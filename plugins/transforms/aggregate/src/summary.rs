@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use std::rc::Rc;
 
 use millstream_sdk::{JsonFields, Result};
-use record_identity::{canonical, hex, sha256};
+use record_identity::{Types, canonical, hex, key_part, sha256};
 
 use crate::config::{Function, Nulls};
 use crate::histogram::{self, Histogram};
@@ -31,7 +31,7 @@ const SHOWN_CHARS_MAX: usize = 50;
 /// Digits of an estimate. More would look exact.
 const ESTIMATE_DIGITS: usize = 4;
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Summary {
     /// Several values can need the same ones.
     measures: Vec<Measure>,
@@ -59,7 +59,6 @@ pub(crate) struct Reading<'r> {
 }
 
 /// The running results for one field, or for whole records.
-#[derive(Debug)]
 struct Measure {
     kind: Kind,
     /// `None` for a count of all records.
@@ -74,6 +73,8 @@ struct Measure {
     /// The field by whose sum a top list is ordered.
     weight: Option<usize>,
     nulls: Nulls,
+    /// For a top list in which `7` and `"7"` are one member.
+    types: Option<RefCell<Types>>,
 }
 
 /// A value of the output.
@@ -127,6 +128,13 @@ impl Summary {
         Ok(summary)
     }
 
+    /// Makes `7` and `"7"` one member of each top list.
+    pub(crate) fn keep_types(&mut self, types: &Types) {
+        for top in self.measures.iter_mut().filter(|measure| measure.kind == Kind::Top) {
+            top.types = Some(types.of_field(&top.name).into());
+        }
+    }
+
     /// Shares the bytes of a window's totals among the values that results show. Returns false if they are too few.
     pub(crate) fn fit(&mut self, bytes_max: usize, windows: usize) -> bool {
         let slots = |measure: &Measure| {
@@ -175,7 +183,11 @@ impl Summary {
     }
 
     fn value(&self, measure: &Measure, json: &str) -> Result<Json> {
-        let json = canonical(json)?;
+        let mut json = canonical(json)?;
+        if let Some(types) = &measure.types {
+            types.borrow_mut().convert(0, json.to_mut(), 0)?;
+        }
+        let json = if measure.kind == Kind::Distinct { key_part(&json) } else { &json };
         match (measure.kind, json.len()) {
             (Kind::Distinct, ..=DISTINCT_BYTES_MAX) => Ok(Json(json.into())),
             // No value has this spelling, because of the blank.
@@ -394,6 +406,7 @@ impl Summary {
                 shown,
                 weight: None,
                 nulls: Nulls::Skip,
+                types: None,
             });
             self.measures.len() - 1
         })

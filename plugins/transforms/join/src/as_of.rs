@@ -12,6 +12,7 @@ use table_rows::{MadeWith, STEP_BYTES, STEP_ROWS, WORK, changed, check_whole, pr
 use crate::IGNORED_RECORDS;
 use crate::config::Plan;
 use crate::json::Json;
+use crate::written;
 
 /// The key of the timers that end a wait.
 pub(crate) const WAKE: &[u8] = b"\0as-of";
@@ -107,7 +108,8 @@ impl AsOf {
                     &Json::new(held.value().unwrap_or_default())?,
                     version.as_ref(),
                 );
-                held.restore(out.record(timer)).value(pair).emit()?;
+                let key = written::of_held(&held);
+                written::restore(held.restore(out.record(timer)), key).value(pair).emit()?;
             }
             held.copies = 0;
             self.waiting.put(held)?;

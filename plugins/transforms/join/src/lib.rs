@@ -11,6 +11,7 @@
 mod as_of;
 mod config;
 mod deleted;
+mod foreign_keys;
 mod json;
 mod pages;
 mod queue;
@@ -19,6 +20,7 @@ mod tables;
 mod text;
 mod waiting;
 mod window;
+mod written;
 
 use as_of::AsOf;
 use config::{Config, Mode};

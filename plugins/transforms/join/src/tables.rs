@@ -7,12 +7,14 @@ use millstream_sdk::description::{Origin, ROW_HEADER};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, Expected, JsonFields};
 use serde::{Deserialize, Serialize};
+use table_rows::columns::WRITTEN_HEADER;
 use table_rows::{
     MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, check_same_partition, check_same_table,
     check_whole, continue_at_once, key_of_values, origin_of, plain_key, prefix_of, with_key_parts,
 };
 
 use crate::config::Plan;
+use crate::foreign_keys::ForeignKeys;
 use crate::json::Json;
 
 /// The indexes of the tables, and the names of their stores.
@@ -25,6 +27,7 @@ pub(crate) struct Tables {
     fields: JsonFields,
     /// The fields of the foreign key.
     by: Vec<(usize, Expected)>,
+    foreign_keys: ForeignKeys,
     made_with: MadeWith,
     rows: [State<Row>; 2],
     truncates: [Truncates; 2],
@@ -66,6 +69,7 @@ impl Tables {
         Ok(Self {
             made_with: MadeWith::open(&(sides, plan.main, by))?,
             by: by.iter().map(field).collect::<Result<_>>()?,
+            foreign_keys: ForeignKeys::open(by)?,
             plan,
             fields,
             rows: [State::open(STORES[MAIN])?, State::open(STORES[OTHER])?],
@@ -104,20 +108,29 @@ impl Tables {
                     "its key begins with the id of a schema, so equal keys can differ in their bytes: decode the keys first",
                 ));
             }
-            _ => plain_key(key, self.by.is_empty())?,
+            (false, _) => self.foreign_keys.referenced(record, key)?,
+            (true, _) => plain_key(key, true)?,
         };
         let old = self.rows[table].get(&key)?;
+        // Without a foreign key, only a text that looks like JSON has a spelling. Another spelling is another row.
+        let is_spelt = !self.by.is_empty() || record.header(WRITTEN_HEADER).is_some();
+        let spelling = record.key().filter(|written| is_spelt && *written != key);
+        let spelling = spelling.map(|written| String::from_utf8(prefix_of(written))).transpose()?;
+        if self.by.is_empty() && old.as_ref().is_some_and(|old| old.spelling != spelling) {
+            return Err(Error::stop(
+                "two of its table's keys, like x and \"x\", are one key beside those of a producer: join by a foreign key, \
+                 or remove the quotes from the field",
+            ));
+        }
         old.iter().try_for_each(|old| check_same_table(&old.origin, &origin))?;
         old.iter().try_for_each(|old| check_same_partition(&old.origin, &origin))?;
         let row = match record.value() {
             Some(value) if !self.truncates[table].have_deleted(&origin)? => {
                 let (foreign_key, is_number) = if table == MAIN && !self.by.is_empty() {
-                    self.foreign_key(value)?
+                    self.foreign_key(record, value)?
                 } else {
                     (None, false)
                 };
-                let spelling = record.key().filter(|written| !self.by.is_empty() && *written != key);
-                let spelling = spelling.map(|written| String::from_utf8(prefix_of(written))).transpose()?;
                 let value = Json::new(value)?;
                 check_whole(value.text())?;
                 Some(Row { origin, value, foreign_key, is_number, spelling })
@@ -128,7 +141,7 @@ impl Tables {
     }
 
     /// Returns `None` if a part of it is null or missing, and true if it is a number.
-    fn foreign_key(&self, value: &[u8]) -> Result<(Option<String>, bool)> {
+    fn foreign_key(&mut self, record: &Record<'_>, value: &[u8]) -> Result<(Option<String>, bool)> {
         let found = self.fields.find(Some(value))?;
         self.by.iter().for_each(|(field, expected)| expected.note(found[*field].is_some()));
         let values: Option<Vec<&str>> =
@@ -141,7 +154,12 @@ impl Tables {
             _ => with_key_parts(&key_of_values(&values)?),
         };
         let is_number = matches!(values.as_deref(), Some([only]) if Decimal::parse(only).is_some());
-        Ok((values.map(key).transpose()?, is_number))
+        let only = values.as_ref().filter(|values| values.len() == 1).map(|values| values[0]);
+        let key = values.map(key).transpose()?;
+        if let Some((json, key)) = only.zip(key.as_ref()) {
+            self.foreign_keys.note(record, json, key)?;
+        }
+        Ok((key, is_number))
     }
 
     /// Returns the row that a foreign key refers to.
@@ -173,6 +191,9 @@ impl Tables {
             return Ok(());
         }
         self.made_with.count(old.is_some(), row.is_some())?;
+        if row.is_none() && self.by.len() == 1 && !self.made_with.is_used()? {
+            self.foreign_keys.forget()?;
+        }
         let [before, now] = [&old, &row].map(|row| {
             Some([&shared_prefix(row.as_ref()?.foreign_key.as_ref()?.as_bytes())[..], b"/", key].concat())
         });

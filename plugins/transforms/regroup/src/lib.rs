@@ -14,6 +14,7 @@ use millstream_sdk::{JsonFields, describe, json_text};
 use record_identity::{canonical, hex, key_part, sha256};
 use serde::Deserialize;
 use table_rows::shuffle::{self, Change, Phase};
+use table_rows::twins;
 
 /// The host sends a tombstone with this header to all partitions but that of its group.
 const ELSEWHERE_HEADER: &str = "__by.elsewhere";
@@ -24,9 +25,13 @@ struct Config {
     /// The fields of a group, as in `by` of builtin:aggregate. Default: each row is a group.
     #[schema(Option<Vec<serde_json::Value>>)]
     groups: Option<Vec<GroupField>>,
+    /// Takes the text `["404"]` to the group `404`, so that totals notice if two groups would have one key. Default: `false`.
+    #[serde(default)]
+    twins: bool,
 }
 
 struct Regroup {
+    gathers_twins: bool,
     fields: JsonFields,
     /// The number of each field, and how many of its characters count.
     parts: Option<Vec<(usize, Option<usize>)>>,
@@ -62,6 +67,7 @@ impl Transform for Regroup {
         Ok(Self {
             parts: parts.transpose().map_err(Error::stop)?,
             fields,
+            gathers_twins: config.twins,
             envelopes: Envelopes::new()?,
             groups: State::open("groups")?,
             copies: State::open("copies")?,
@@ -179,6 +185,11 @@ impl Regroup {
         };
         // 404 and "404" must meet, because the key of one's result depends on the other.
         let values = parts.iter().map(value).collect::<Result<Vec<_>>>()?;
+        if let ([only], true) = (&values[..], self.gathers_twins)
+            && let Some(value) = twins::value_in_third(only.as_bytes())
+        {
+            return Ok([b"[", value, b"]"].concat());
+        }
         let values = Vec::from_iter(values.iter().map(|json| key_part(json)));
         Ok(format!("[{}]", values.join(",").trim_matches('"')).into_bytes())
     }

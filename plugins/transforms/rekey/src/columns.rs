@@ -1,34 +1,42 @@
-//! Gives the keys of two tables the same columns in the same order, so that a join can compare them.
+//! Gives the keys of a join's inputs the same columns in the same order, so that the join can compare them.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use millstream_sdk::description::KEY_FIELDS_HEADER;
+use millstream_sdk::json_members;
 use millstream_sdk::prelude::*;
-use millstream_sdk::{Decimal, check_json_nesting, json_members};
 use record_identity::canonical;
 use serde::Deserialize;
 use serde_json::Value;
-use serde_json::value::RawValue;
+use table_rows::columns::{places_by_name, places_of_listed, values_of};
+use table_rows::{names_in_key, plain_key, twins};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Columns {
-    /// The key that all rows get.
-    common: Key,
+    /// The key that all records get. A join with a foreign key has none.
+    common: Option<Key>,
     /// The keys that the planner knows, by topic.
     topics: BTreeMap<String, Key>,
+    /// True if the keys of all compared inputs are known.
+    #[serde(default)]
+    knows_all: bool,
 }
 
 #[derive(Deserialize)]
 struct Key {
     names: Vec<String>,
     form: Form,
+    /// True if no value is an array or an object.
+    #[serde(default)]
+    has_scalars: bool,
 }
 
 #[derive(Clone, Copy, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "snake_case")]
 enum Form {
+    /// Fields that the file lists. A single one may hold a whole composite key.
+    Listed,
     Array,
     Object,
     /// An array that may have further values.
@@ -43,51 +51,115 @@ struct Found<'k> {
 }
 
 impl Columns {
-    /// Returns the common form of a [plain key](table_rows::plain_key), unless it has that form. A key that can't equal
-    /// any of the other table is rejected.
-    pub(crate) fn arrange(&self, record: &Record<'_>, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        let (common, known) = (&self.common, self.topics.get(record.topic()));
-        let found = Found::of(record, key, known)?;
-        if let ([name], false) = (&common.names[..], common.form == Form::Beginning) {
-            return match found {
-                Some(Found { values, .. }) if known.is_some() && is_key_of_twin(&values) => Err(format!(
-                    "{name} has both the text {} and that value without quotes, which are one key in a join: give the field one type",
-                    values[0]
-                )
-                .into()),
-                Some(Found { values, .. }) if known.is_none() && values.len() > 1 => Err(self.mismatch(key)),
-                _ => Ok(None),
-            };
+    /// True if a key that looks like JSON is the text of a single field, like `"x"` with its quotes.
+    pub(crate) fn is_text(&self, record: &Record<'_>, key: &[u8]) -> bool {
+        let is_bare = |key: &Key| key.names.len() == 1 && matches!(key.form, Form::Listed | Form::Array);
+        let has_scalars = || self.topics.values().any(|key| is_bare(key) && key.has_scalars);
+        matches!(key, [b'"' | b'{' | b'[', ..])
+            && self.topics.get(record.topic()).is_some_and(is_bare)
+            && (key.starts_with(b"\"") || has_scalars())
+    }
+
+    /// True if such a text can be compared as it is. A producer's key with the same bytes would be read as JSON.
+    pub(crate) fn knows_all(&self) -> bool {
+        self.knows_all
+    }
+
+    pub(crate) fn has_foreign_key(&self) -> bool {
+        self.common.is_none()
+    }
+
+    pub(crate) fn writes_objects(&self) -> bool {
+        self.common.as_ref().is_some_and(|common| common.form == Form::Object)
+    }
+
+    /// Returns the names of the values in a key that a foreign key refers to, as far as they are known.
+    pub(crate) fn names_of(&self, record: &Record<'_>, key: &[u8]) -> Result<Vec<String>> {
+        if key.starts_with(b"[") {
+            return Ok(names_of_array(record, self.topics.get(record.topic())));
         }
-        match found.and_then(|found| Some((found.places_of(common)?, found))) {
+        let names = names_in_key(key)?;
+        Ok(if names.len() > 1 { names } else { Vec::new() })
+    }
+
+    /// Rejects the key `["404"]`, which totals write for the text 404 while the number is a group, too.
+    pub(crate) fn check_twin(&self, record: &Record<'_>, key: &[u8]) -> Result<()> {
+        let Some((value, row)) = twins::value_in_key(key).zip(record.value()) else { return Ok(()) };
+        let Some(Key { names, has_scalars: true, .. }) = self.topics.get(record.topic()) else {
+            return Ok(());
+        };
+        let third = twins::json_of_third(value);
+        match &names[..] {
+            [name] if !row.windows(third.len()).any(|part| part == third) => Err(format!(
+                "{name} has both the text \"{}\" and that value without quotes, which are one key in a join: give the field one type",
+                String::from_utf8_lossy(value)
+            )
+            .into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the plain form of a key. An object that a list of other names meets keeps the order of its values.
+    pub(crate) fn plain(&self, key: &[u8]) -> Result<Vec<u8>> {
+        let listed =
+            self.common.as_ref().filter(|common| common.form == Form::Listed && common.names.len() > 1);
+        let is_by_position = match listed {
+            Some(listed) if key.starts_with(b"{") => {
+                places_by_name(&listed.names, &names_in_key(key)?).contains(&None)
+            }
+            _ => false,
+        };
+        plain_key(key, !is_by_position)
+    }
+
+    /// Returns the common form of a [plain key](table_rows::plain_key), unless it has that form. A key that can't equal
+    /// any of the other input is rejected.
+    pub(crate) fn arrange(&self, record: &Record<'_>, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        let Some(common) = &self.common else { return Ok(None) };
+        if common.names.len() == 1 && common.form != Form::Beginning {
+            let is_free = || common.form == Form::Listed || self.topics.contains_key(record.topic());
+            let is_composite = matches!(key, [b'[' | b'{', ..])
+                && !is_free()
+                && Found::of(record, key, None)?.is_some_and(|found| found.values.len() > 1);
+            return if is_composite { Err(common.mismatch(key)) } else { Ok(None) };
+        }
+        let known = match self.topics.get(record.topic()) {
+            // Two lists are paired by position, so that `[from, to]` can meet `[to, from]`.
+            Some(Key { form: Form::Listed, names, .. }) if names.len() > 1 => return Ok(None),
+            known => known.filter(|known| known.form != Form::Listed),
+        };
+        match Found::of(record, key, known)?.and_then(|found| Some((found.places_of(common)?, found))) {
             Some((places, found)) => {
                 let arranged = common.write(places.into_iter().map(|at| found.values[at]))?;
                 Ok((arranged != key).then_some(arranged))
             }
-            // Nothing says that the other table has no such key.
+            // Nothing says that the other input has no such key.
             None if common.form == Form::Beginning => Ok(None),
-            None => Err(self.mismatch(key)),
+            None => Err(common.mismatch(key)),
         }
-    }
-
-    fn mismatch(&self, key: &[u8]) -> Error {
-        let shown: String = String::from_utf8_lossy(key).chars().take(100).collect();
-        Error::reject(format!(
-            "its key {shown} can never match the key ({}) of the other table: give both keys the same columns, or name \
-             a foreign key in the join's `by`",
-            self.common.names.join(", ")
-        ))
     }
 }
 
-/// True for `["404"]`, which totals write for the text 404 while the number is a group, too.
-fn is_key_of_twin(values: &[&str]) -> bool {
-    let [only] = values else { return false };
-    let text = only.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-    text.is_some_and(|text| matches!(text, "null" | "true" | "false") || Decimal::parse(text).is_some())
+fn names_of_array(record: &Record<'_>, known: Option<&Key>) -> Vec<String> {
+    let of_header = || serde_json::from_slice(record.header(KEY_FIELDS_HEADER)?.value?).ok();
+    match known {
+        Some(Key { form: Form::Beginning, names, .. }) => of_header().unwrap_or_else(|| names.clone()),
+        // A tombstone may lack the header, and must get the same key as its row.
+        Some(key) => key.names.clone(),
+        None => of_header().unwrap_or_default(),
+    }
 }
 
 impl Key {
+    fn mismatch(&self, key: &[u8]) -> Error {
+        let shown: String = String::from_utf8_lossy(key).chars().take(100).collect();
+        Error::reject(format!(
+            "its key {shown} can never match the key ({}) of the other input: give both keys the same columns, or name \
+             the fields to compare in `by`",
+            self.names.join(", ")
+        ))
+    }
+
     fn write<'v>(&self, values: impl Iterator<Item = &'v str>) -> Result<Vec<u8>> {
         if self.form != Form::Object {
             return Ok(format!("[{}]", Vec::from_iter(values).join(",")).into_bytes());
@@ -101,20 +173,13 @@ impl Key {
 impl<'k> Found<'k> {
     /// Returns `None` for a key that is neither an array nor an object.
     fn of(record: &Record<'_>, key: &'k [u8], known: Option<&Key>) -> Result<Option<Self>> {
-        let is_json = matches!(key, [b'[' | b'{', ..])
-            && check_json_nesting(key).is_ok()
-            && serde_json::from_slice::<&RawValue>(key).is_ok();
-        let Some(json) = str::from_utf8(key).ok().filter(|_| is_json) else { return Ok(None) };
-        if json.starts_with('{') {
-            let (names, values) = json_members(json)?.map(|(name, value)| (name.into_owned(), value)).unzip();
+        if !names_in_key(key)?.is_empty() {
+            let members = json_members(str::from_utf8(key)?)?;
+            let (names, values) = members.map(|(name, value)| (name.into_owned(), value)).unzip();
             return Ok(Some(Self { values, names, is_object: true }));
         }
-        let values: Vec<&str> =
-            serde_json::from_str::<Vec<&RawValue>>(json)?.into_iter().map(RawValue::get).collect();
-        let of_header = || serde_json::from_slice(record.header(KEY_FIELDS_HEADER)?.value?).ok();
-        // A tombstone may lack the header, and must get the same key as its row.
-        let mut names: Vec<String> =
-            known.map(|key| key.names.clone()).or_else(of_header).unwrap_or_default();
+        let Some(values) = values_of(key) else { return Ok(None) };
+        let mut names = names_of_array(record, known);
         if names.len() > values.len() {
             names.clear();
         }
@@ -128,19 +193,11 @@ impl<'k> Found<'k> {
         if count < wanted || (count > wanted && common.form != Form::Beginning) {
             return None;
         }
-        let mut places: Vec<Option<usize>> = vec![None; count];
-        let mut pairs = Vec::new();
-        for (at, name) in common.names.iter().enumerate() {
-            let of_name = self.names.iter().enumerate().map(|(place, own)| (likeness(own, name), at, place));
-            pairs.extend(of_name.filter(|(likeness, ..)| *likeness > 0));
+        if common.form == Form::Listed {
+            return Some(places_of_listed(&common.names, &self.names));
         }
-        // If two names match equally well, the column at the same position wins.
-        pairs.sort_by_key(|&(likeness, at, place)| (Reverse(likeness), at != place));
-        for (_, at, place) in pairs {
-            if places[at].is_none() && !places.contains(&Some(place)) {
-                places[at] = Some(place);
-            }
-        }
+        let mut places = places_by_name(&common.names, &self.names);
+        places.resize(count, None);
         let unnamed = places[..wanted].iter().filter(|place| place.is_none()).count();
         let has_moved = places.iter().enumerate().any(|(at, place)| place.is_some_and(|place| place != at));
         let is_certain = match (self.is_object, common.form) {
@@ -152,11 +209,4 @@ impl<'k> Found<'k> {
         let mut rest = Vec::from_iter((0..count).filter(|place| !places.contains(&Some(*place)))).into_iter();
         places.iter().map(|place| place.or_else(|| rest.next())).collect::<Option<_>>().filter(|_| is_certain)
     }
-}
-
-/// Grows with the steps at the end of two paths that are equal, like those of `after.shop.id` and `Shop.id`. It is 0
-/// if their last steps differ. The planner compares names in the same way.
-fn likeness(one: &str, other: &str) -> usize {
-    let pairs = one.rsplit(['.', '/']).zip(other.rsplit(['.', '/']));
-    2 * pairs.take_while(|(one, other)| one.eq_ignore_ascii_case(other)).count() + usize::from(one == other)
 }

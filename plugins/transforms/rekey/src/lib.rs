@@ -18,6 +18,7 @@
 //! not JSON.
 
 mod columns;
+mod joins;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -28,16 +29,18 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::{FieldPath, JsonFields};
 use record_identity::{By as Paths, Identity, Missing, key_part};
 use serde::Deserialize;
-use table_rows::plain_key;
-use table_rows::shuffle::{self, Change, Envelopes, KEY_HEADER};
+use table_rows::columns::{COLUMNS_HEADER, WRITTEN_HEADER};
+use table_rows::shuffle::{Change, Envelopes, KEY_HEADER};
+use table_rows::twins;
 
 /// Stands for the record's own key in the place of a field.
 const OWN_KEY: &str = "$key";
 /// In a repartition topic, these headers give a record's key, source and originals, and mark a row. So no producer may set them.
-const HOST_HEADERS: [&str; 4] = [KEY_HEADER, "__by.source", "__by", ROW_HEADER];
+const HOST_HEADERS: [&str; 6] =
+    [KEY_HEADER, "__by.source", "__by", ROW_HEADER, COLUMNS_HEADER, WRITTEN_HEADER];
 
-/// The host sets `groups`, `everywhere`, `columns`, `plain`, `key_header` and `source_header` in the stages that write
-/// its repartition topics.
+/// The host sets `groups`, `everywhere`, `columns`, `plain`, `twins`, `key_header` and `source_header` in the stages that
+/// write its repartition topics.
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
@@ -47,12 +50,15 @@ struct Config {
     groups: Option<Vec<Group>>,
     /// Takes the records as rows of tables, and leaves those of these topics without a key.
     everywhere: Option<Vec<String>>,
-    /// With `everywhere`: the columns that the keys of all rows get.
+    /// With `everywhere` or `plain`: the columns of the keys that a join compares.
     #[schema(Option<serde_json::Value>)]
     columns: Option<Columns>,
     /// Replaces a key that is JSON with one value, like `"EUR"` or `{"id":7}`, by that value. Default: `false`.
     #[serde(default)]
     plain: bool,
+    /// Gives the text `["404"]` the key `404`, so that totals notice if two groups would have one key. Default: `false`.
+    #[serde(default)]
+    twins: bool,
     /// The name of a header that gets the record's own key. The fields of `by` are then compared as builtin:dedupe does it.
     key_header: Option<String>,
     /// The name of a header that gets `TOPIC PARTITION OFFSET`.
@@ -81,6 +87,7 @@ struct Rekey {
     everywhere: Option<Vec<String>>,
     columns: Option<Columns>,
     is_plain: bool,
+    gathers_twins: bool,
     envelopes: Envelopes,
     source_header: Option<String>,
 }
@@ -137,6 +144,7 @@ impl Transform for Rekey {
             everywhere: config.everywhere,
             columns: config.columns,
             is_plain: config.plain,
+            gathers_twins: config.twins,
             envelopes: Envelopes::new()?,
             source_header: config.source_header,
         })
@@ -160,12 +168,9 @@ impl Transform for Rekey {
                         ));
                     }
                     let is_everywhere = self.everywhere.iter().flatten().any(|of| of == topic);
-                    let plain = record.key().filter(|_| !is_everywhere).map(|key| plain_key(key, true));
-                    let plain = plain.transpose()?;
-                    let arranged = self.arranged(&record, plain.as_deref(), change.exists)?;
                     output =
-                        shuffle::output(&record, arranged.as_deref().or(record.key()), change.exists, output);
-                    arranged.or(plain)
+                        joins::row(self.columns.as_ref(), &record, (change.exists, is_everywhere), output)?;
+                    None
                 }
                 (Some((identity, name)), _) => {
                     output = match record.key() {
@@ -184,8 +189,13 @@ impl Transform for Rekey {
                         None
                     }
                     Ok(key) if self.is_plain => {
-                        let key = key.as_deref().map(str::as_bytes).or(record.key());
-                        key.map(|key| plain_key(key, true)).transpose()?
+                        if let Some(key) = key.as_deref().map(str::as_bytes).or(record.key()) {
+                            output = joins::event(self.columns.as_ref(), (&record, key), output)?;
+                        }
+                        None
+                    }
+                    Ok(Some(key)) if self.gathers_twins && key.starts_with('[') => {
+                        Some(twins::value_in_key(key.as_bytes()).unwrap_or(key.as_bytes()).to_vec())
                     }
                     Ok(Some(Cow::Borrowed(key))) => {
                         output = output.key(key);
@@ -207,18 +217,6 @@ impl Transform for Rekey {
                 output.header(name.as_str(), format!("{topic} {} {}", record.partition(), record.offset()));
         }
         output.emit()
-    }
-}
-
-impl Rekey {
-    /// Returns the key of a row in a join, if that is not its plain key.
-    fn arranged(&self, record: &Record<'_>, plain: Option<&[u8]>, exists: bool) -> Result<Option<Vec<u8>>> {
-        let Some((columns, plain)) = self.columns.as_ref().zip(plain) else { return Ok(None) };
-        match columns.arrange(record, plain) {
-            // The join has no row with such a key.
-            Err(_) if !exists => Ok(None),
-            arranged => arranged,
-        }
     }
 }
 

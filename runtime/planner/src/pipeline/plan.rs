@@ -102,7 +102,7 @@ struct Facts {
     /// The parts with [`Rules::Current`]. They need cluster level 5.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     current: BTreeSet<String>,
-    /// By the names of joins of tables. They need the current rules.
+    /// By the names of joins. They need the current rules.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     join_keys: BTreeMap<String, JoinKey>,
 }

@@ -225,6 +225,8 @@ pub struct StageDefinition {
     pub parallelism: u32,
     /// The fields of a stage's `by`. Empty if it has none, or other ones for each input.
     pub by: Vec<String>,
+    /// The whole `by`: a list of fields, or one for each input.
+    pub keys: serde_json::Value,
     pub on_error: OnErrorSpec,
     /// Only used by stages.
     pub retry: RetryPolicy,
@@ -460,6 +462,7 @@ fn common_keys(
         group: group.map_or_else(|| format!("{pipeline}.{name}"), |(group, _)| group),
         parallelism: u32::try_from(parallelism).unwrap_or(1),
         by: Vec::new(),
+        keys: serde_json::Value::Null,
         on_error: on_error?,
         retry,
         compression,

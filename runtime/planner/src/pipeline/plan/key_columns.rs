@@ -1,4 +1,4 @@
-//! Follows the columns of a table's key to a join, so that its shuffle can give the keys of both tables one form.
+//! Follows the columns of a topic's key to a join, so that its shuffle can give the keys of both inputs one form.
 //!
 //! Totals by `[day, shop]` have the key `[2,1]`, and a query writes `{"shop":1,"day":2}`. Beside totals by `[shop, day]`,
 //! both become `[1,2]`. `builtin:rekey` does that with each row; this module chooses the form.
@@ -26,12 +26,17 @@ pub(in crate::pipeline) struct KeyColumns {
     /// True if edition 2 has written `7` in the place of `"7"`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     lacks_quotes: bool,
+    /// True for the groups of totals, which are neither arrays nor objects.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_scalars: bool,
 }
 
-/// If two tables differ, the results have the form that comes first.
+/// If two inputs differ, the results have the form that comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Form {
+    /// Fields that the `by` of a join lists. A single one may hold a whole composite key.
+    Listed,
     /// The values in their order, or the only one by itself.
     Array,
     Object,
@@ -43,13 +48,18 @@ enum Form {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(in crate::pipeline) struct JoinKey {
-    /// The key that the rows of both tables get.
-    common: KeyColumns,
+    /// The key that the records of both inputs get. A join with a foreign key has none, because only its plugin knows
+    /// the fields of that key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    common: Option<KeyColumns>,
     /// The known keys of the inputs, by topic.
     topics: BTreeMap<String, KeyColumns>,
+    /// True if `topics` has all keys that are compared.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    knows_all: bool,
 }
 
-/// Returns the key of each join of tables in which the columns of an input's key are known, and the current rules apply.
+/// Returns the key of each join that has the current rules, and a foreign key or an input whose columns are known.
 /// `others` may include the applied version of the pipeline.
 pub(super) fn join_keys(
     spec: &PipelineSpec,
@@ -60,7 +70,7 @@ pub(super) fn join_keys(
     let applied = others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
     let foreign: Vec<_> = others.iter().filter(|other| other.name != spec.name).collect();
     let mut keys = BTreeMap::new();
-    for part in spec.stages.iter().filter(|part| joins_by_key(facts, part)) {
+    for part in spec.stages.iter().filter(|part| !facts.rules_of(&part.name).is_legacy()) {
         let pipelines = Pipelines { own: (spec, facts), foreign: &foreign };
         // A topic keeps its rows when its writer is deleted.
         let before = applied.and_then(|plan| plan.facts.join_keys.get(&part.name));
@@ -68,16 +78,17 @@ pub(super) fn join_keys(
             true => before?.topics.get(topic).cloned(),
             false => pipelines.key_of(topic, 0),
         };
-        let Some(key) = JoinKey::of(part, of_topic) else { continue };
+        let Some(key) = JoinKey::of(part, facts, of_topic) else { continue };
         for (topic, place) in &part.from {
-            if let Some(own) = key.topics.get(topic).filter(|own| !own.can_match(&key.common)) {
+            let both = key.topics.get(topic).zip(key.common.as_ref());
+            if let Some((own, common)) = both.filter(|(own, common)| !own.can_match(common)) {
                 let message = format!(
                     "stage {:?} joins rows by their keys, but the key ({}) of {topic} does not match the key ({})",
                     part.name,
                     own.names.join(", "),
-                    key.common.names.join(", ")
+                    common.names.join(", ")
                 );
-                let remedy = "give both keys the same columns, or name a foreign key in the join's \"by\"";
+                let remedy = "give both keys the same columns, or name the fields to compare in \"by\"";
                 problems.error(*place, message, Some(remedy.to_owned()));
             }
             if spec.edition == 1 && key.topics.get(topic).is_some_and(|own| own.lacks_quotes) {
@@ -93,11 +104,8 @@ pub(super) fn join_keys(
     keys
 }
 
-fn joins_by_key(facts: &Facts, part: &StageDefinition) -> bool {
-    let plugins = facts.descriptions.get(&part.name).map_or(&[][..], Vec::as_slice);
-    let mut from_join = plugins.iter().skip_while(|plugin| keeps_keys(plugin));
-    !facts.rules_of(&part.name).is_legacy()
-        && from_join.next().is_some_and(|join| join.groups == Some(Groups::Tables { everywhere: None }))
+fn joins_by_time(plugin: &Description) -> bool {
+    plugin.joins && plugin.groups == Some(Groups::Key)
 }
 
 fn keeps_keys(plugin: &Description) -> bool {
@@ -106,17 +114,57 @@ fn keeps_keys(plugin: &Description) -> bool {
 }
 
 impl JoinKey {
-    fn of(join: &StageDefinition, of_topic: impl Fn(&String) -> Option<KeyColumns>) -> Option<Self> {
+    /// Returns `None` for a part that is not a join.
+    fn of(
+        part: &StageDefinition,
+        facts: &Facts,
+        of_topic: impl Fn(&String) -> Option<KeyColumns>,
+    ) -> Option<Self> {
+        let plugins = facts.descriptions.get(&part.name)?;
+        let at = plugins.iter().position(|plugin| plugin.groups.is_some())?;
+        let keeps_keys = plugins[..at].iter().all(keeps_keys);
+        let of_topic = |topic: &String| of_topic(topic).filter(|_| keeps_keys);
+        match &plugins[at].groups {
+            Some(Groups::Tables { everywhere: None }) => Self::with_common(part, of_topic),
+            Some(Groups::Tables { everywhere: Some(topic) }) => {
+                let topics = BTreeMap::from_iter(of_topic(topic).map(|key| (topic.clone(), key)));
+                Some(Self { common: None, knows_all: !topics.is_empty(), topics })
+            }
+            _ if joins_by_time(&plugins[at]) => {
+                Self::with_common(part, |topic| match part.listed_key(topic) {
+                    Some(fields) => KeyColumns::new(fields, Form::Listed),
+                    None => of_topic(topic).map(|key| match (key.form, key.names.len(), key.has_scalars) {
+                        // The `by` of an earlier stage has made it of a field, too.
+                        (Form::Array, 1, false) => KeyColumns { form: Form::Listed, ..key },
+                        _ => key,
+                    }),
+                })
+            }
+            _ => None,
+        }
+    }
+
+    fn with_common(join: &StageDefinition, of_topic: impl Fn(&String) -> Option<KeyColumns>) -> Option<Self> {
         let known = join.from.iter().filter_map(|(topic, _)| Some((topic.clone(), of_topic(topic)?)));
         let known = Vec::from_iter(known);
-        let common = known.iter().map(|(_, key)| key).min_by_key(|key| key.form)?.clone();
-        Some(Self { common, topics: known.into_iter().collect() })
+        let common =
+            known.iter().map(|(_, key)| key).min_by_key(|key| (key.is_one_field(), key.form))?.clone();
+        Some(Self {
+            common: Some(common),
+            knows_all: known.len() == join.from.len(),
+            topics: known.into_iter().collect(),
+        })
     }
 
     /// True if a shuffle that was planned with another key, or with none, could pair the wrong rows.
     pub(super) fn is_missed_by(&self, planned: Option<&Self>) -> bool {
         self.topics.iter().any(|(topic, own)| {
-            let expected = planned.map_or(&self.common, |key| key.topics.get(topic).unwrap_or(&key.common));
+            let expected =
+                planned.map_or(self.common.as_ref(), |key| key.topics.get(topic).or(key.common.as_ref()));
+            // Of the keys that a foreign key refers to, only those of a stage's `by` don't name their own columns.
+            let Some(expected) = expected else {
+                return own.form == Form::Array && own.names.len() > 1 && !own.has_scalars;
+            };
             // With any key, the shuffle reads the names of an object itself.
             let is_arranged = planned.is_some() && own.form == Form::Object;
             !own.can_match(expected) || !(is_arranged || own.has_bytes_of(expected))
@@ -126,7 +174,7 @@ impl JoinKey {
 
 impl KeyColumns {
     fn new(names: Vec<String>, form: Form) -> Option<Self> {
-        (!names.is_empty()).then_some(Self { names, form, lacks_quotes: false })
+        (!names.is_empty()).then_some(Self { names, form, lacks_quotes: false, has_scalars: false })
     }
 
     /// Returns the key as a shuffle of this pipeline writes it.
@@ -134,10 +182,17 @@ impl KeyColumns {
         Self { lacks_quotes: spec.edition > 1 && self.names.len() > 1, ..self }
     }
 
+    fn is_one_field(&self) -> bool {
+        self.form == Form::Listed && self.names.len() == 1
+    }
+
     /// Columns with equal names are paired. The others are paired by their order, if that is beyond doubt.
     fn can_match(&self, other: &Self) -> bool {
         if self.form == Form::Beginning || other.form == Form::Beginning {
             return true;
+        }
+        if self.form == Form::Listed || other.form == Form::Listed {
+            return self.names.len() == other.names.len() || self.is_one_field() || other.is_one_field();
         }
         let is_named = |name: &&String| other.names.iter().any(|other| likeness(name, other) > 0);
         let unnamed = self.names.len() - self.names.iter().filter(is_named).count();
@@ -212,7 +267,8 @@ impl<'a> Pipelines<'a> {
         }
         let of_input = |input: &String| self.key_of(input, steps + 1);
         let mut plugins = part.plugins.iter().zip(facts.descriptions.get(&part.name)?).rev();
-        let Some((used, plugin)) = plugins.find(|(_, plugin)| !keeps_keys(plugin)) else {
+        let Some((used, plugin)) = plugins.find(|(_, plugin)| joins_by_time(plugin) || !keeps_keys(plugin))
+        else {
             return match &part.from[..] {
                 _ if part.reading.changes_keys => {
                     Some(KeyColumns::new(part.by.clone(), Form::Array)?.shuffled_in(spec))
@@ -232,13 +288,20 @@ impl<'a> Pipelines<'a> {
                 };
                 // A plugin that needs only some fields sums its rows up. Another may keep several of them in a group.
                 let form = if plugin.fields.is_some() { Form::Array } else { Form::Beginning };
-                KeyColumns::new(fields.iter().map(path).collect(), form)
+                let key = KeyColumns::new(fields.iter().map(path).collect(), form)?;
+                Some(KeyColumns { has_scalars: true, ..key })
             }
             Groups::Tables { everywhere: None } => {
-                Some(JoinKey::of(part, of_input)?.common.shuffled_in(spec))
+                Some(JoinKey::of(part, facts, of_input)?.common?.shuffled_in(spec))
             }
             Groups::Tables { everywhere: Some(referenced) } => {
                 of_input(&part.from.iter().find(|(input, _)| input != referenced)?.0)
+            }
+            Groups::Key if plugin.joins => {
+                let JoinKey { common, knows_all, .. } = JoinKey::of(part, facts, of_input)?;
+                // A record without a partner may keep the key that its producer has written.
+                let common = common.filter(|common| knows_all || common.names.len() > 1)?;
+                Some(KeyColumns { form: common.form.max(Form::Array), ..common }.shuffled_in(spec))
             }
             Groups::Key | Groups::Equal(_) => None,
         }

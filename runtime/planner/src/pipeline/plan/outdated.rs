@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millstream_base::gather::Gather as _;
-use millstream_description::{Description, Takes};
+use millstream_description::Takes;
 
 use super::super::problem::{Problems, Severity};
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
@@ -65,7 +65,7 @@ pub fn outdated_stages(mut all: Vec<PipelineSpec>, config_of: TopicConfig<'_>) -
     }
     for spec in &all {
         for join in joins_with_other_keys(spec, &all) {
-            let message = "the key of one of its tables has other columns now, so it could pair the wrong rows: apply \
+            let message = "the key of one of its inputs has other columns now, so it could pair the wrong rows: apply \
                            its file again";
             let outdated = Outdated { message: message.to_owned(), stops: true };
             found.entry(spec.name.clone()).or_default().insert(join, outdated);
@@ -76,7 +76,8 @@ pub fn outdated_stages(mut all: Vec<PipelineSpec>, config_of: TopicConfig<'_>) -
 
 /// Returns the joins that were planned before another pipeline has given an input the key that it has now.
 fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> Vec<String> {
-    let has_join = spec.stages.iter().flat_map(StageDefinition::descriptions).any(Description::joins_tables);
+    let mut plugins = spec.stages.iter().flat_map(StageDefinition::descriptions);
+    let has_join = plugins.any(|plugin| plugin.joins || plugin.joins_tables());
     let Some(plan) = spec.plan.as_ref().filter(|_| has_join) else { return Vec::new() };
     let mut keys = join_keys(&spec.unsplit(), &plan.facts, all, &mut Problems::new(""));
     keys.retain(|join, now| now.is_missed_by(plan.join_key(join)));

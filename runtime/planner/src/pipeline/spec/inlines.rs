@@ -125,6 +125,7 @@ fn finish(
         to: vec![topic],
         parallelism: u32::try_from(parallelism).unwrap_or(1),
         by: Vec::new(),
+        keys: serde_json::Value::Null,
         on_error,
         ..StageDefinition::default()
     })

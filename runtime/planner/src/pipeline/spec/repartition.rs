@@ -63,6 +63,13 @@ impl StageDefinition {
         topics.first().map(|(topic, _)| topic.as_str())
     }
 
+    /// Returns the fields that the stage's `by` lists for an input. `None` if its records keep their own keys.
+    pub(in crate::pipeline) fn listed_key(&self, topic: &str) -> Option<Vec<String>> {
+        let fields: Vec<String> =
+            serde_json::from_value(self.keys.get(topic).unwrap_or(&self.keys).clone()).ok()?;
+        (fields != [OWN_KEY]).then_some(fields)
+    }
+
     /// True if `reader` reads the repartition topic that this stage writes.
     pub fn repartitions_for(&self, reader: &Self) -> bool {
         self.repartition == Some(Repartition::Writer)
@@ -114,6 +121,7 @@ impl Splitter<'_> {
             stage.reading.has_by = by.is_some();
             stage.reading.changes_keys = by.as_ref().is_some_and(|(by, _)| *by != json!([OWN_KEY]));
             stage.by = by.as_ref().map(|(by, _)| fields_in(by)).unwrap_or_default();
+            stage.keys = by.as_ref().map(|(by, _)| by.clone()).unwrap_or_default();
             match self.planning {
                 Planning::Unsplit => return vec![stage],
                 Planning::Release0_3 => {}
@@ -138,10 +146,9 @@ impl Splitter<'_> {
         by: Option<(Json, Place)>,
         problems: &mut Problems,
     ) -> Option<Writing> {
-        let joins_plain_keys = self.edition > 1 && stage.descriptions().any(|plugin| plugin.joins);
         let by_keys = |by: Json, plugins, place| {
             let mut rekey = json!({ "by": by });
-            if joins_plain_keys || compares_keys_with_fields(stage, &by) {
+            if self.joins_plain_keys(stage) {
                 rekey["plain"] = true.into();
             }
             if stage.from.len() > 1 {
@@ -161,7 +168,7 @@ impl Splitter<'_> {
         let by_groups = Writing { rekey: json!({ "groups": fields }), plugins: at, place };
         let writing = match (by, groups) {
             (_, Groups::Tables { everywhere }) => {
-                Writing { rekey: self.rekey_of_tables(stage, everywhere.as_slice()), plugins: at, place }
+                Writing { rekey: rekey_of_tables(everywhere.as_slice()), plugins: at, place }
             }
             _ if stage.reading.is_regrouped => by_groups,
             (Some((by, place)), Groups::Equal(compared)) => {
@@ -193,8 +200,12 @@ impl Splitter<'_> {
                 return None;
             }
             (_, Groups::Fields(_)) => by_groups,
-            (None, Groups::Key) if joins_plain_keys || before.any(Description::changes_keys) => {
+            (None, Groups::Key) if before.any(Description::changes_keys) => {
                 by_keys(json!([OWN_KEY]), at, place)
+            }
+            // Plugins can only choose among topics behind the shuffle.
+            (None, Groups::Key) if self.joins_plain_keys(stage) => {
+                return Some(by_keys(json!([OWN_KEY]), if stage.to.len() > 1 { 0 } else { at }, place));
             }
             (None, Groups::Key) => return None,
         };
@@ -210,12 +221,28 @@ impl Splitter<'_> {
         Some(writing)
     }
 
-    fn rekey_of_tables(&self, stage: &StageDefinition, everywhere: &[String]) -> Json {
-        let mut rekey = json!({ "by": [OWN_KEY], "everywhere": everywhere, "source_header": SOURCE_HEADER });
+    /// True for a join by time in which `EUR` must find `"EUR"`. In the first edition, keys that are all made of fields
+    /// have one form already.
+    fn joins_plain_keys(&self, stage: &StageDefinition) -> bool {
+        let has_own_keys = stage.from.iter().any(|(topic, _)| stage.listed_key(topic).is_none());
+        stage.descriptions().any(|plugin| plugin.joins)
+            && (self.edition > 1 || (has_own_keys && !stage.reading.rules.is_legacy()))
+    }
+
+    /// Adds the settings with which a writer gives keys the forms that the plugin behind it needs.
+    fn with_key_forms(&self, stage: &StageDefinition, mut rekey: Json) -> Json {
         if let Planning::Planned(plan) = self.planning
             && let Some(key) = plan.join_key(&stage.name)
+            && ["plain", "everywhere"].iter().any(|setting| rekey.get(setting).is_some())
         {
             rekey["columns"] = json!(key);
+        }
+        let sums_one_field = |plugin: &Description| {
+            plugin.fields.is_some()
+                && matches!(&plugin.groups, Some(Groups::Fields(fields)) if fields.len() == 1)
+        };
+        if !stage.reading.rules.is_legacy() && stage.descriptions().any(sums_one_field) {
+            rekey["twins"] = true.into();
         }
         rekey
     }
@@ -234,6 +261,7 @@ impl Splitter<'_> {
         problems: &mut Problems,
     ) -> Vec<StageDefinition> {
         let Writing { rekey, plugins, place } = writing;
+        let rekey = self.with_key_forms(&stage, rekey);
         // In release 0.3, the plugins that stay read no tables.
         let reads_tables =
             |plugin: &Description| plugin.has_state || matches!(self.planning, Planning::Release0_3);
@@ -288,14 +316,8 @@ impl Splitter<'_> {
     }
 }
 
-/// True for a join like `by: {payments: currency, rates: $key}`, in which the field `EUR` must find the key `"EUR"`.
-fn compares_keys_with_fields(stage: &StageDefinition, by: &Json) -> bool {
-    let keys = || by.as_object().into_iter().flat_map(|topics| topics.values());
-    let is_own = |key: &Json| *key == json!([OWN_KEY]);
-    !stage.reading.rules.is_legacy()
-        && stage.descriptions().any(|plugin| plugin.joins)
-        && keys().any(is_own)
-        && !keys().all(is_own)
+fn rekey_of_tables(everywhere: &[String]) -> Json {
+    json!({ "by": [OWN_KEY], "everywhere": everywhere, "source_header": SOURCE_HEADER })
 }
 
 fn report_by_of_gate(stage: &StageDefinition, plugin: &str, place: Place, problems: &mut Problems) {

@@ -102,6 +102,7 @@ pub(super) fn runner(
         group: group.map_or_else(usual_group, |(group, _)| group),
         parallelism: parallelism.and_then(|parallelism| u32::try_from(parallelism).ok()).unwrap_or(1),
         by: Vec::new(),
+        keys: serde_json::Value::Null,
         on_error: on_error?,
         compression,
         delivery,

@@ -1,0 +1,53 @@
+//! Pairs the columns of two composite keys by their names.
+
+use std::cmp::Reverse;
+
+use millstream_sdk::check_json_nesting;
+use serde_json::value::RawValue;
+
+/// In a join with a foreign key, the names of a referenced key's values, as a JSON array. It is empty if they are unknown,
+/// and in the rows that refer to that key.
+pub const COLUMNS_HEADER: &str = "__by.columns";
+/// The key that a record had before the shuffle of a join gave it its plain key.
+pub const WRITTEN_HEADER: &str = "__by.written";
+
+/// Returns the JSON of each value of a key that is an array.
+pub fn values_of(key: &[u8]) -> Option<Vec<&str>> {
+    if !key.starts_with(b"[") || check_json_nesting(key).is_err() {
+        return None;
+    }
+    let values: Vec<&RawValue> = serde_json::from_slice(key).ok()?;
+    Some(values.into_iter().map(RawValue::get).collect())
+}
+
+/// Returns for each wanted column the place of the one in `names` that has its name.
+pub fn places_by_name(wanted: &[String], names: &[String]) -> Vec<Option<usize>> {
+    let mut pairs = Vec::new();
+    for (at, name) in wanted.iter().enumerate() {
+        let of_name = names.iter().enumerate().map(|(place, own)| (likeness(own, name), at, place));
+        pairs.extend(of_name.filter(|(likeness, ..)| *likeness > 0));
+    }
+    // If two names match equally well, the column at the same position wins.
+    pairs.sort_by_key(|&(likeness, at, place)| (Reverse(likeness), at != place));
+    let mut places = vec![None; wanted.len()];
+    for (_, at, place) in pairs {
+        if places[at].is_none() && !places.contains(&Some(place)) {
+            places[at] = Some(place);
+        }
+    }
+    places
+}
+
+/// Returns the places for fields that a pipeline's file lists. They are paired by name only if all of them have a
+/// namesake. Otherwise the order of the list is its meaning.
+pub fn places_of_listed(listed: &[String], names: &[String]) -> Vec<usize> {
+    let places: Option<Vec<usize>> = places_by_name(listed, names).into_iter().collect();
+    places.unwrap_or_else(|| (0..listed.len()).collect())
+}
+
+/// Grows with the steps at the end of two paths that are equal, like those of `after.shop.id` and `Shop.id`. It is 0
+/// if their last steps differ. The planner compares names in the same way.
+fn likeness(one: &str, other: &str) -> usize {
+    let pairs = one.rsplit(['.', '/']).zip(other.rsplit(['.', '/']));
+    2 * pairs.take_while(|(one, other)| one.eq_ignore_ascii_case(other)).count() + usize::from(one == other)
+}

@@ -1,0 +1,75 @@
+//! The keys with which records reach a join.
+
+use millstream_sdk::RecordBuilder;
+use millstream_sdk::prelude::*;
+use record_identity::ignores_quotes;
+use serde_json::Value;
+use table_rows::columns::{COLUMNS_HEADER, WRITTEN_HEADER};
+use table_rows::{plain_key, shuffle};
+
+use crate::columns::Columns;
+
+/// Gives a record of a join by time the plain form of its key, which is its own or is made of its fields.
+pub(crate) fn event<'o, 'r>(
+    columns: Option<&Columns>,
+    (record, key): (&Record<'r>, &[u8]),
+    output: RecordBuilder<'o, 'r>,
+) -> Result<RecordBuilder<'o, 'r>> {
+    let mut keeps_order = true;
+    let plain = match columns {
+        None => plain_key(key, true)?,
+        Some(columns) => {
+            columns.check_twin(record, key)?;
+            let is_text = columns.knows_all() && columns.is_text(record, key);
+            let plain = if is_text { key.to_vec() } else { columns.plain(key)? };
+            let arranged = match columns.arrange(record, &plain) {
+                // The join has no version with such a key to end.
+                Err(_) if record.value().is_none() => None,
+                arranged => arranged?,
+            };
+            keeps_order = arranged.is_none() || columns.writes_objects();
+            arranged.unwrap_or(plain)
+        }
+    };
+    // The first edition writes the key of a result as its records have it.
+    let is_written = plain != key && keeps_order && !ignores_quotes();
+    Ok(if is_written { output.header(WRITTEN_HEADER, key.to_vec()) } else { output }.key(plain))
+}
+
+/// Begins the output for a change of a table. Rows that are `everywhere` go to all partitions.
+pub(crate) fn row<'o, 'r>(
+    columns: Option<&Columns>,
+    record: &Record<'r>,
+    (exists, is_everywhere): (bool, bool),
+    mut output: RecordBuilder<'o, 'r>,
+) -> Result<RecordBuilder<'o, 'r>> {
+    let Some(key) = record.key() else { return Ok(shuffle::output(record, None, exists, output)) };
+    let Some(columns) = columns else {
+        let output = shuffle::output(record, Some(key), exists, output);
+        return Ok(if is_everywhere { output } else { output.key(plain_key(key, true)?) });
+    };
+    columns.check_twin(record, key)?;
+    let is_text = columns.is_text(record, key);
+    // The join reads a key as JSON, so a text that looks like JSON gets quotes.
+    let quoted =
+        (is_text && columns.knows_all()).then(|| Value::from(String::from_utf8_lossy(key)).to_string());
+    let row = quoted.as_ref().map_or(key, String::as_bytes);
+    if columns.has_foreign_key() {
+        let names = if is_everywhere { columns.names_of(record, row)? } else { Vec::new() };
+        output = output.header(COLUMNS_HEADER, serde_json::to_vec(&names)?);
+    }
+    if is_everywhere {
+        return Ok(shuffle::output(record, Some(row), exists, output));
+    }
+    let plain = plain_key(row, true)?;
+    if is_text && plain != key {
+        output = output.header(WRITTEN_HEADER, key);
+    }
+    let arranged = match columns.arrange(record, &plain) {
+        // The join has no row with such a key.
+        Err(_) if !exists => None,
+        arranged => arranged?,
+    };
+    let output = shuffle::output(record, Some(arranged.as_deref().unwrap_or(row)), exists, output);
+    Ok(output.key(arranged.unwrap_or(plain)))
+}
