@@ -17,6 +17,7 @@ mod changes;
 mod copies;
 mod copy;
 mod entry;
+mod equal_keys;
 mod freshness;
 mod inserts;
 mod key;

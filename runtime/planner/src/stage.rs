@@ -1,5 +1,10 @@
 //! The settings and decisions of a stage that both a plan and the running stage name.
 
+mod equal_keys;
+
+pub(crate) use self::equal_keys::likeness;
+pub use self::equal_keys::{EqualKeys, KeyNames, moved_places};
+
 use std::time::Duration;
 
 pub use millstream_port::{Delivery, StoredName};

@@ -263,11 +263,12 @@ fn is_compacted(spec: &PipelineSpec, topics: &dyn TopicCatalogue, topic: &str) -
 }
 
 fn table(definition: &TableDefinition, stage: &StageDefinition) -> StageTable {
-    let TableDefinition { name, topic, place: _, is_partitioned } = definition;
+    let TableDefinition { name, topic, place: _, is_partitioned, equal_keys } = definition;
     StageTable {
         name: name.clone(),
         topic: topic.as_str().into(),
         is_partitioned: *is_partitioned,
+        equal_keys: equal_keys.clone(),
         trusts_compaction: stage.reading.rules.is_legacy(),
     }
 }

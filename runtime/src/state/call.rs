@@ -197,7 +197,7 @@ impl StateCall {
         if let Some((bytes, places)) = looked_up.get_mut(store)
             && bytes.len() + size_of_val(places.as_slice()) < LOOKED_UP_BYTES_MAX
         {
-            for key in keys {
+            for key in keys.iter().filter_map(|key| super::equal_keys::placed(key)) {
                 places.push(bytes.len()..bytes.len() + key.len());
                 bytes.extend_from_slice(key);
             }

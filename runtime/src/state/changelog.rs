@@ -10,6 +10,7 @@ use millstream_value::table_in_envelope;
 
 use super::changes::Changes;
 use super::entry::Entry;
+use super::equal_keys::index_entry;
 use super::key::is_of_host;
 use super::table_rows::{MOVED, MOVED_HEADER, TRUNCATE, encode_row, is_truncate, key_of_series};
 use crate::batch::UNCOMPRESSED_BYTES_MAX;
@@ -29,6 +30,14 @@ pub(super) enum Form {
     Changelog,
     /// They are somebody's values, with headers of any meaning. A copy has them as [rows](super::table_rows).
     Table,
+    /// The same, with an [index](super::equal_keys) of the keys that are not plain.
+    IndexedTable,
+}
+
+impl Form {
+    pub(super) fn is_table(self) -> bool {
+        self != Self::Changelog
+    }
 }
 
 /// Returns the changes as record batches, with the number of records in each.
@@ -104,13 +113,13 @@ pub(super) fn decode(
         let record = record.map_err(|error| unreadable(error.to_string()))?;
         let header = |name: &str| record.headers.clone().last_of(name.as_bytes())?.value;
         let truncate =
-            || (form == Form::Table && is_truncate(header(CHANGE_HEADER), record.value)).then_some(TRUNCATE);
+            || (form.is_table() && is_truncate(header(CHANGE_HEADER), record.value)).then_some(TRUNCATE);
         // Any other record without a key isn't ours.
         let Some(key) = record.key.or_else(truncate) else { continue };
         if batch.offset_of(&record) < from {
             continue;
         }
-        if form == Form::Table {
+        if form.is_table() {
             let table = record.value.filter(|_| header(CHANGE_HEADER).is_none()).and_then(table_in_envelope);
             let header = |name: &str| {
                 header(name).or(table.as_ref().filter(|_| name == TABLE_HEADER).map(String::as_bytes))
@@ -125,6 +134,11 @@ pub(super) fn decode(
             if record.key.is_none() {
                 // Those from different partitions can overtake each other.
                 changes.put(&[&key_of_series(&origin), moved.unwrap_or_default()].concat(), &entry);
+            } else if form == Form::IndexedTable
+                && let Some(indexed) = record.value.and_then(|_| index_entry(key))
+            {
+                encode_row(None, &origin, &mut row);
+                changes.put(&indexed, &Entry { bytes: &row[..], format: 0, expires_ms: None });
             }
             continue;
         }

@@ -69,7 +69,7 @@ impl Copies {
         let (stores, of, clock) = (Arc::clone(&self.backend.stores), of.clone(), Arc::clone(&self.clock));
         blocking(move || {
             let copy = match place.take() {
-                Some(OpenCopy { copy, .. }) if copy.can_continue(&bounds) => copy,
+                Some(OpenCopy { copy, .. }) if copy.form == form && copy.can_continue(&bounds) => copy,
                 outdated => {
                     if let Some(OpenCopy { copy, .. }) = outdated {
                         // Other partitions of the stage may still use a table's copy. They open it again.

@@ -50,7 +50,7 @@ const IDLE_SAVE_MS: i64 = 60 * 60 * 1000;
 pub(super) struct LocalCopy {
     pub(super) of: Changelog,
     topic_id: String,
-    form: Form,
+    pub(super) form: Form,
     store: Box<dyn LocalStore>,
     clock: SharedClock,
     /// Also locked while a scan reads the disk.
@@ -110,7 +110,12 @@ impl LocalCopy {
         clock: &SharedClock,
     ) -> Result<Self, StateError> {
         // Earlier releases have stored tables without origins. Neither they nor this one continue the other's stores.
-        let id = format!("{}{}", bounds.topic_id, if form == Form::Table { "/origins" } else { "" });
+        let suffix = match form {
+            Form::Changelog => "",
+            Form::Table => "/origins",
+            Form::IndexedTable => "/indexed",
+        };
+        let id = format!("{}{suffix}", bounds.topic_id);
         let open = || Self::new(of.clone(), form, bounds, stores.open(of, &id)?, stores.budget(), clock);
         match open() {
             Ok(copy) if copy.can_continue(bounds) => return Ok(copy),
@@ -236,7 +241,7 @@ impl LocalCopy {
             if !part.batches.is_empty() {
                 // Plugins must not go on with a table that has stopped.
                 copy.make_room(1).inspect_err(|error| {
-                    if copy.form == Form::Table {
+                    if copy.form.is_table() {
                         copy.fail(error.clone());
                     }
                 })?;
@@ -249,7 +254,7 @@ impl LocalCopy {
     /// Returns an error if a gap in the part of a table may have had a tombstone. The local stores know how long
     /// changelogs keep theirs.
     fn check_gaps(&self, part: &ChangelogPart) -> Result<(), StateError> {
-        let may_lack_deletes = self.form == Form::Table
+        let may_lack_deletes = self.form.is_table()
             && part.has_gaps
             && self.freshness.lock().may_miss_tombstones(self.clock.wall_ms());
         if !may_lack_deletes {
@@ -320,7 +325,7 @@ impl LocalCopy {
             decode(&batch.map_err(unreadable)?, from, self.form, &mut changes)?;
         }
         // A changelog has only state that its stage was allowed to write.
-        if self.form == Form::Table {
+        if self.form.is_table() {
             let added = || self.with_layers(&[], |layers, store| growth(&changes, layers, store));
             let lack = lack_of_room(self, &changes, added)?;
             self.held_back.lock().clone_from(&lack);
@@ -370,7 +375,7 @@ impl LocalCopy {
         lookup.in_store(&*self.store, &wanted)?;
         let misses = wanted.iter().filter(|at| lookup.value(**at).is_none()).count();
         self.filter.count_misses(misses);
-        if self.form == Form::Table && misses < wanted.len() {
+        if self.form.is_table() && misses < wanted.len() {
             self.lock().rows.add(lookup, &wanted, writes, &self.account.budget);
         }
         Ok(())
@@ -515,7 +520,7 @@ impl LocalCopy {
         let of_host = of_plugin.map(of_host).transpose()?;
         // A table's copy that lags is as old as its oldest unread record, however often it is written.
         let saved_ms =
-            if self.form == Form::Table { self.freshness.lock().complete_ms() } else { saved.saved_ms };
+            if self.form.is_table() { self.freshness.lock().complete_ms() } else { saved.saved_ms };
         self.store.write(&mut changes.sorted(), Saved { saved_ms, ..saved })?;
         let size = self.store.size()?;
         *self.plugin_size.lock() = of_host.map(|of_host| size.without(of_host));

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 pub use millstream_api::stage::TableCopy;
 use millstream_description::{CHANGE_HEADER, Origin};
+use millstream_planner::stage::EqualKeys;
 use millstream_port::{Changelog, StateError, TABLE_SEPARATOR};
 use parking_lot::Mutex;
 use tokio_util::task::TaskTracker;
@@ -20,6 +21,7 @@ use super::changelog::Form;
 use super::copies::Copies;
 use super::copy::LocalCopy;
 use super::entry::Entry;
+use super::equal_keys::{self, QUERY};
 use super::key::behind_all;
 use super::side_read::{Progress, read};
 use super::table_part::TablePart;
@@ -44,6 +46,8 @@ pub struct StageTable {
     /// True if the topic has the partitions of the stage's input, by the same keys. Then each partition of the input needs
     /// only the one with its number.
     pub is_partitioned: bool,
+    /// `None` under the legacy rules, by which a key is only found by its bytes.
+    pub equal_keys: Option<EqualKeys>,
     /// True under the legacy rules: a topic that is compacted now is taken to have no TRUNCATE.
     pub trusts_compaction: bool,
 }
@@ -52,6 +56,7 @@ pub struct StageTable {
 #[derive(Clone)]
 pub(super) struct Table {
     parts: Arc<Parts>,
+    equal_keys: Option<Arc<EqualKeys>>,
     /// Replaces the parts in a shadow.
     pinned: Option<Arc<PinnedRows>>,
 }
@@ -113,7 +118,8 @@ impl Tables {
                 whole.retain(|(_, parts)| parts.strong_count() > 0);
                 whole.push((Arc::clone(&table.topic), Arc::downgrade(&parts)));
             }
-            tables.insert(table.name.clone(), Table { parts, pinned: None });
+            let equal_keys = table.equal_keys.clone().map(Arc::new);
+            tables.insert(table.name.clone(), Table { parts, equal_keys, pinned: None });
         }
         Ok(tables)
     }
@@ -310,8 +316,8 @@ impl Tables {
                 return Ok(part);
             }
         }
-        let (copy, bounds) =
-            self.copies.open_as_it_is(&copy_of(table, partition, stage), Form::Table).await?;
+        let form = if table.equal_keys.is_some() { Form::IndexedTable } else { Form::Table };
+        let (copy, bounds) = self.copies.open_as_it_is(&copy_of(table, partition, stage), form).await?;
         let part = Arc::new(TablePart::start(copy, &self.copies, &self.tasks).await?);
         self.started.lock().insert((Arc::clone(&table.topic), partition), Arc::downgrade(&part));
         self.reach(&part, &bounds.topic_id, bounds.end_offset).await?;
@@ -371,7 +377,23 @@ impl Table {
         if let Some(pinned) = &self.pinned {
             return pinned.look_up(keys, bytes_max);
         }
-        self.with_copies(|copies| table_rows::look_up(copies, &self.truncates(), keys, bytes_max))
+        self.with_copies(|copies| {
+            let truncates = self.truncates();
+            let Some(mut rows) = table_rows::look_up(copies, &truncates, keys, bytes_max)? else {
+                return Ok(None);
+            };
+            let mut bytes = 0;
+            for (key, row) in keys.iter().zip(&mut rows) {
+                if let Some((key, rules)) = key.strip_prefix(QUERY).zip(self.equal_keys.as_deref()) {
+                    *row = equal_keys::look_up((copies, &truncates), rules, key)?;
+                }
+                bytes += row.as_ref().map_or(0, |row| row.bytes.len());
+                if bytes > bytes_max {
+                    return Ok(None);
+                }
+            }
+            Ok(Some(rows))
+        })
     }
 
     /// Returns an error if the table must be opened again.
@@ -390,6 +412,12 @@ impl Table {
     ) -> Result<(), StateError> {
         if let Some(pinned) = &self.pinned {
             return pinned.scan(start, end, expected, each);
+        }
+        if let Some(rules) = self.equal_keys.as_deref().filter(|_| start == QUERY) {
+            if self.with_copies(|copies| equal_keys::has_other_rows(copies, rules))? {
+                let _ = each(QUERY, &Entry::default());
+            }
+            return Ok(());
         }
         let range = start.to_vec()..end.map_or_else(behind_all, <[u8]>::to_vec);
         self.with_copies(|copies| table_rows::scan(copies, &self.truncates(), range, expected, each))

@@ -175,6 +175,15 @@ pub(super) fn scan(
     }
 }
 
+/// Returns the first keys of a range, also those of tombstones.
+pub(super) fn keys_in(
+    copies: &[&LocalCopy],
+    range: &Range<Vec<u8>>,
+    at_most: usize,
+) -> Result<Vec<Vec<u8>>, StateError> {
+    Ok(Page::read(copies, range, at_most)?.rows.into_keys().collect())
+}
+
 /// The newest rows of the first keys of a range.
 struct Page {
     rows: BTreeMap<Vec<u8>, Row>,

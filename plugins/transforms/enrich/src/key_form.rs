@@ -1,40 +1,14 @@
 //! Finds the forms of a table's keys. Change data capture writes the key 7 as `{"id":7}`.
+//!
+//! Under the legacy rules, these are the only forms that a lookup finds. Otherwise they save a search in the host's index.
 
 use std::borrow::Cow;
 
 use millstream_sdk::state::Bytes;
-use millstream_sdk::{Decimal, Result, check_json_nesting, json_members, json_text, prelude::State};
-use record_identity::{canonical, key_part};
-use serde_json::value::RawValue;
+use millstream_sdk::{Decimal, Result, json_members, json_text, prelude::State};
 
 /// Most keys that are read to find the forms. Each leaves one more range to check.
 const SAMPLES_MAX: usize = 16;
-
-/// Each value of a composite key that can be a number or a text doubles its spellings.
-const SPELLINGS_MAX: usize = 256;
-
-/// Returns the other ways to write a composite key in edition 2, like `["7","a"]` for `[7,"a"]`.
-pub(crate) fn array_spellings(key: &str) -> Vec<String> {
-    let values = check_json_nesting(key.as_bytes())
-        .ok()
-        .and_then(|()| serde_json::from_str::<Vec<&RawValue>>(key).ok());
-    let mut spellings = vec![Vec::new()];
-    for value in values.into_iter().flatten() {
-        let Ok(json) = canonical(value.get()) else { return Vec::new() };
-        let plain = key_part(&json);
-        let quoted = format!("\"{plain}\"");
-        let has_text = key_part(&quoted) == plain && spellings.len() < SPELLINGS_MAX;
-        let with = |form: &str| {
-            Vec::from_iter(
-                spellings.iter().map(|start: &Vec<String>| [&start[..], &[form.to_owned()]].concat()),
-            )
-        };
-        spellings = if has_text { [with(plain), with(&quoted)].concat() } else { with(&json) };
-    }
-    let keys =
-        spellings.iter().filter(|values| !values.is_empty()).map(|values| format!("[{}]", values.join(",")));
-    keys.filter(|spelling| spelling != key).collect()
-}
 
 /// The form of a key that is JSON with one value.
 #[derive(Debug)]

@@ -15,12 +15,15 @@
 mod key_form;
 
 use change_fields::envelope::Envelopes;
-use key_form::{FieldKey, KeyForm, KeyForms, array_spellings};
+use key_form::{FieldKey, KeyForm, KeyForms};
 use millstream_sdk::description::{Description, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 use millstream_sdk::{Expected, FieldPath, JsonFields, JsonObject, check_json_nesting, json_text};
 use serde::Deserialize;
+
+/// With this before a key, the host finds the row of any equal key.
+const EQUAL: &[u8] = b"\xff\0millstream.equal ";
 
 /// The pipeline's `config:`.
 #[derive(Debug, Deserialize, ConfigSchema)]
@@ -63,6 +66,8 @@ struct Enrich {
     by: Option<JsonFields>,
     /// The call in which `forms` was updated. The table can change between two calls.
     updated_in: Option<u64>,
+    /// The last answer of [`Self::has_equal_keys`], and the number of its call.
+    equal_keys: Option<(u64, bool)>,
     envelopes: Envelopes,
     has_warned: bool,
 }
@@ -98,6 +103,7 @@ impl Transform for Enrich {
             has_objects: None,
             forms: KeyForms::new(),
             updated_in: None,
+            equal_keys: None,
             envelopes: Envelopes::new()?,
             has_warned: false,
         })
@@ -158,6 +164,11 @@ impl Enrich {
 
     /// Returns the value of a key. If the table's keys are objects with one field, `field` can be its value.
     fn look_up(&mut self, key: &[u8], field: Option<&FieldKey<'_>>) -> Result<Option<Bytes>> {
+        // A row with the same bytes may have its columns in another order.
+        let is_composite = field.is_none() && key.starts_with(b"[");
+        if is_composite && self.has_equal_keys()? {
+            return self.table.get([EQUAL, key].concat());
+        }
         if let Some(value) = self.table.get(key)? {
             self.fitting_key.note(true);
             return Ok(Some(value));
@@ -168,12 +179,28 @@ impl Enrich {
         if self.updated_in.replace(call) != Some(call) {
             self.forms.update(&self.table)?;
         }
-        let value = field.map_or_else(|| self.get_own_key(key), |field| self.get_field(field))?;
+        let mut value = field.map_or_else(|| self.get_own_key(key), |field| self.get_field(field))?;
+        if value.is_none() && (field.is_some() || !key.is_empty()) && self.has_equal_keys()? {
+            // In an object, a value keeps its type. A whole key like `1.10` has none.
+            let typed = field.map(|field| format!(r#"{{"schema":null,"payload":{}}}"#, field.json));
+            value = self.table.get([EQUAL, typed.as_ref().map_or(key, String::as_bytes)].concat())?;
+        }
         if has_objects {
             let has_form = field.is_some() && !self.forms.known.is_empty();
             self.fitting_key.note(has_form || value.is_some() || key.starts_with(b"{"));
         }
         Ok(value)
+    }
+
+    /// True if the host can find a row by another key than its own. It never can under the legacy rules.
+    fn has_equal_keys(&mut self) -> Result<bool> {
+        let call = self.table.call_number();
+        let has_any = match self.equal_keys {
+            Some((asked_in, has_any)) if asked_in == call => has_any,
+            _ => self.table.scan(EQUAL)?.next().transpose()?.is_some(),
+        };
+        self.equal_keys = Some((call, has_any));
+        Ok(has_any)
     }
 
     /// Tries the other spellings of a field's value.
@@ -187,10 +214,6 @@ impl Enrich {
     /// Tries the other spellings of a record's key. An object equals only those with the same field.
     fn get_own_key(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let Ok(key) = str::from_utf8(key) else { return Ok(None) };
-        if key.starts_with('[') && record_identity::ignores_quotes() {
-            let mut found = array_spellings(key).into_iter().map(|spelling| self.table.get(spelling));
-            return found.find_map(Result::transpose).transpose();
-        }
         let is_json = key.starts_with(['{', '"']);
         let differs = |form: &&KeyForm| match form.before.as_str() {
             "" => form.sample.starts_with('"') && !key.starts_with('"'),

@@ -105,6 +105,9 @@ struct Facts {
     /// By the names of joins. They need the current rules.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     join_keys: BTreeMap<String, JoinKey>,
+    /// By the name of a part, the composite keys of its lookup. They need the current rules.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    lookup_keys: BTreeMap<String, crate::stage::KeyNames>,
 }
 
 impl Facts {

@@ -247,6 +247,8 @@ pub struct TableDefinition {
     pub place: Place,
     /// True if the topic has the partitions of the stage's input, by the same keys.
     pub is_partitioned: bool,
+    /// `None` under the legacy rules.
+    pub equal_keys: Option<crate::stage::EqualKeys>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -500,7 +502,7 @@ fn table(name: &str, place: Place, node: &Node, problems: &mut Problems) -> Opti
     let place = topic.place;
     let topic = string(topic, &format!("the topic of {what}"), problems)?;
     check_topic_name(&topic, place, problems);
-    Some(TableDefinition { name: name.to_owned(), topic, place, is_partitioned })
+    Some(TableDefinition { name: name.to_owned(), topic, place, is_partitioned, equal_keys: None })
 }
 
 fn retry_policy(fields: &mut Fields<'_>, problems: &mut Problems) -> RetryPolicy {

@@ -4,11 +4,13 @@ use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 
+use millstream_planner::stage::EqualKeys;
 use millstream_port::StateError;
 use parking_lot::Mutex;
 
 use super::{Parts, Table};
 use crate::state::entry::Entry;
+use crate::state::equal_keys::QUERY;
 use crate::state::snapshot::{MOVED, size_of_entry};
 
 /// The most memory for the rows of one batch.
@@ -20,6 +22,7 @@ type Scan = (Vec<u8>, Option<Vec<u8>>, usize);
 pub(super) struct PinnedRows {
     /// A stage that stops waits for all owners of its tables.
     parts: Weak<Parts>,
+    equal_keys: Option<Arc<EqualKeys>>,
     read: Mutex<ReadRows>,
 }
 
@@ -34,15 +37,18 @@ impl Table {
     /// Returns a table that repeats its answers until `unpin`. Its clones share them.
     pub(in crate::state) fn pinned(&self) -> Self {
         let parts = self.pinned.as_ref().map_or_else(|| Arc::downgrade(&self.parts), |of| of.parts.clone());
-        let pinned = PinnedRows { parts, read: Mutex::default() };
-        Self { parts: Arc::default(), pinned: Some(Arc::new(pinned)) }
+        let pinned = PinnedRows { parts, equal_keys: self.equal_keys.clone(), read: Mutex::default() };
+        Self { parts: Arc::default(), equal_keys: self.equal_keys.clone(), pinned: Some(Arc::new(pinned)) }
     }
 
     /// Returns the rows that it repeats.
     pub(in crate::state) fn pinned_rows(&self) -> Vec<(Vec<u8>, Entry)> {
         let Some(read) = self.pinned.as_ref().map(|pinned| pinned.read.lock()) else { return Vec::new() };
-        let found = read.by_key.iter().filter_map(|(key, row)| Some((key.clone(), row.clone()?)));
-        found.chain(read.by_scan.values().flatten().cloned()).collect()
+        let found = read
+            .by_key
+            .iter()
+            .filter_map(|(key, row)| Some((key.strip_prefix(QUERY).unwrap_or(key).to_vec(), row.clone()?)));
+        found.chain(read.by_scan.values().flatten().filter(|(key, _)| key != QUERY).cloned()).collect()
     }
 
     pub(in crate::state) fn unpin(&self) {
@@ -58,7 +64,7 @@ impl PinnedRows {
             return Err(StateError::Fatal(format!("a batch reads more than {BYTES_MAX} bytes of a table")));
         }
         let parts = self.parts.upgrade().ok_or_else(|| StateError::Fatal(MOVED.to_owned()))?;
-        Ok(Table { parts, pinned: None })
+        Ok(Table { parts, equal_keys: self.equal_keys.clone(), pinned: None })
     }
 
     pub(super) fn look_up(

@@ -53,6 +53,7 @@ fn names() -> Vec<StageTable> {
     vec![StageTable {
         name: "names".to_owned(),
         topic: "names".into(),
+        equal_keys: None,
         is_partitioned: false,
         trusts_compaction: false,
     }]

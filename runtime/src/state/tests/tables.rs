@@ -18,6 +18,7 @@ async fn open(fixture: &mut Fixture) {
     let table = StageTable {
         name: "names".to_owned(),
         topic: "names".into(),
+        equal_keys: None,
         is_partitioned: false,
         trusts_compaction: false,
     };

@@ -59,6 +59,7 @@ pub fn make_plan(
     plan_queries(spec, cluster.others, &mut facts, &mut problems);
     check_compacted_results(spec, &facts, config_of, &mut problems);
     facts.join_keys = super::key_columns::join_keys(spec, &facts, cluster.others, &mut problems);
+    facts.lookup_keys = super::key_columns::lookup_keys(spec, &facts, cluster.others);
     facts.old_totals = continued_totals(spec, &facts, &old_totals(spec, cluster.others));
     hash_new_keys(spec, cluster.others, shuffles, &mut facts);
     keep_shuffles(spec, shuffles, &mut facts, &mut problems);

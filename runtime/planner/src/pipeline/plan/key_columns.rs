@@ -10,10 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use super::super::problem::Problems;
 use super::super::spec::{BUILTIN, PipelineSpec, StageDefinition, builtin_of, fields_in};
-use super::Facts;
 use super::edge::maps_rows;
 use super::planner::writes;
+use super::{Facts, Plan};
 use crate::own_plugins::REKEY;
+use crate::stage::{EqualKeys, KeyNames, likeness};
 
 /// A longer way is a circle, which another check reports.
 const STEPS_MAX: usize = 64;
@@ -102,6 +103,47 @@ pub(super) fn join_keys(
         keys.insert(part.name.clone(), key);
     }
     keys
+}
+
+/// Returns the known columns of the composite keys in each lookup that has the current rules.
+pub(super) fn lookup_keys(
+    spec: &PipelineSpec,
+    facts: &Facts,
+    others: &[PipelineSpec],
+) -> BTreeMap<String, KeyNames> {
+    let applied = others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
+    let foreign: Vec<_> = others.iter().filter(|other| other.name != spec.name).collect();
+    let pipelines = Pipelines { own: (spec, facts), foreign: &foreign };
+    let of_part = |part: &StageDefinition| {
+        let mut plugins = facts.descriptions.get(&part.name)?.iter().enumerate();
+        let (at, name) = plugins.find_map(|(at, plugin)| Some((at, plugin.looks_up.as_ref()?)))?;
+        let topic = &part.tables.iter().find(|table| table.name == *name)?.topic;
+        let names = |key: Option<KeyColumns>| {
+            key.filter(|key| key.form == Form::Array && key.names.len() > 1)
+                .map(|key| key.names)
+                .unwrap_or_default()
+        };
+        // A topic keeps its rows when its writer is deleted.
+        let before = applied.and_then(|plan| plan.facts.lookup_keys.get(&part.name));
+        let table = match before.filter(|_| pipelines.writers(topic).is_empty()) {
+            Some(before) => before.table.clone(),
+            None => names(pipelines.key_of(topic, 0)),
+        };
+        let record = names(pipelines.key_behind(&Writer { part: part.clone(), spec, facts }, at, 0));
+        Some((part.name.clone(), KeyNames { record, table }))
+            .filter(|(_, names)| *names != KeyNames::default())
+    };
+    spec.stages.iter().filter(|part| !facts.rules_of(&part.name).is_legacy()).filter_map(of_part).collect()
+}
+
+impl Plan {
+    /// Returns `None` under the legacy rules.
+    pub(in crate::pipeline) fn equal_keys(&self, part: &str, table: &str, edition: u8) -> Option<EqualKeys> {
+        let mut plugins = self.facts.descriptions.get(part)?.iter();
+        let is_looked_up = plugins.any(|plugin| plugin.looks_up.as_deref() == Some(table));
+        let names = self.facts.lookup_keys.get(part).filter(|_| is_looked_up).cloned().unwrap_or_default();
+        (!self.rules_of(part).is_legacy()).then_some(EqualKeys { names, ignores_quotes: edition > 1 })
+    }
 }
 
 fn joins_by_time(plugin: &Description) -> bool {
@@ -222,13 +264,6 @@ impl KeyColumns {
     }
 }
 
-/// Grows with the steps at the end of two paths that are equal, like those of `after.shop.id` and `Shop.id`. It is 0
-/// if their last steps differ. `builtin:rekey` compares names in the same way.
-fn likeness(one: &str, other: &str) -> usize {
-    let pairs = one.rsplit(['.', '/']).zip(other.rsplit(['.', '/']));
-    2 * pairs.take_while(|(one, other)| one.eq_ignore_ascii_case(other)).count() + usize::from(one == other)
-}
-
 struct Pipelines<'a> {
     own: (&'a PipelineSpec, &'a Facts),
     foreign: &'a [&'a PipelineSpec],
@@ -258,7 +293,13 @@ impl<'a> Pipelines<'a> {
     }
 
     fn key_of(&self, topic: &str, steps: usize) -> Option<KeyColumns> {
-        let [Writer { part, spec, facts }] = &self.writers(topic)[..] else { return None };
+        let [writer] = &self.writers(topic)[..] else { return None };
+        self.key_behind(writer, writer.part.plugins.len(), steps)
+    }
+
+    /// Returns the key that the records of a part have behind so many of its plugins.
+    fn key_behind(&self, writer: &Writer<'_>, plugins: usize, steps: usize) -> Option<KeyColumns> {
+        let Writer { part, spec, facts } = writer;
         if steps == STEPS_MAX {
             return None;
         }
@@ -266,7 +307,7 @@ impl<'a> Pipelines<'a> {
             return KeyColumns::new(planned.query.columns.key.clone(), Form::Object);
         }
         let of_input = |input: &String| self.key_of(input, steps + 1);
-        let mut plugins = part.plugins.iter().zip(facts.descriptions.get(&part.name)?).rev();
+        let mut plugins = part.plugins.iter().zip(facts.descriptions.get(&part.name)?).take(plugins).rev();
         let Some((used, plugin)) = plugins.find(|(_, plugin)| joins_by_time(plugin) || !keeps_keys(plugin))
         else {
             return match &part.from[..] {

@@ -10,10 +10,10 @@ use millstream_description::Takes;
 use super::super::problem::{Problems, Severity};
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use super::facts::{TopicConfig, of_cluster};
-use super::key_columns::join_keys;
+use super::key_columns::{join_keys, lookup_keys};
 use super::planner::decide;
 use super::{PartPlan, Plan};
-use crate::stage::Deletes;
+use crate::stage::{Deletes, KeyNames, moved_places};
 
 #[derive(Debug, Clone)]
 pub struct Outdated {
@@ -74,14 +74,21 @@ pub fn outdated_stages(mut all: Vec<PipelineSpec>, config_of: TopicConfig<'_>) -
     found
 }
 
-/// Returns the joins that were planned before another pipeline has given an input the key that it has now.
+/// Returns the joins and lookups that were planned before another pipeline has given an input the key that it has now.
 fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> Vec<String> {
     let mut plugins = spec.stages.iter().flat_map(StageDefinition::descriptions);
-    let has_join = plugins.any(|plugin| plugin.joins || plugin.joins_tables());
+    let has_join = plugins.any(|plugin| plugin.joins || plugin.joins_tables() || plugin.looks_up.is_some());
     let Some(plan) = spec.plan.as_ref().filter(|_| has_join) else { return Vec::new() };
-    let mut keys = join_keys(&spec.unsplit(), &plan.facts, all, &mut Problems::new(""));
+    let unsplit = spec.unsplit();
+    let mut keys = join_keys(&unsplit, &plan.facts, all, &mut Problems::new(""));
     keys.retain(|join, now| now.is_missed_by(plan.join_key(join)));
-    keys.into_keys().collect()
+    let mut lookups = lookup_keys(&unsplit, &plan.facts, all);
+    let places = |names: &KeyNames| moved_places(&names.table, &names.record);
+    lookups.retain(|part, now| {
+        let is_known = !now.record.is_empty() && !now.table.is_empty();
+        is_known && places(now) != plan.facts.lookup_keys.get(part).and_then(places)
+    });
+    keys.into_keys().chain(lookups.into_keys()).collect()
 }
 
 /// Compares the stages as they run with the decisions and the problems of a new plan.

@@ -127,6 +127,9 @@ impl Splitter<'_> {
                 Planning::Release0_3 => {}
                 Planning::Planned(plan) => {
                     stage.reading.rules = plan.rules_of(&stage.name);
+                    for table in &mut stage.tables {
+                        table.equal_keys = plan.equal_keys(&stage.name, &table.name, self.edition);
+                    }
                     stage.reading.is_regrouped = plan.is_regrouped(&stage.name);
                     stage.reading.only_inserts = plan.only_inserts(&stage);
                     stage.reading.checked_upstream = plan.checked_upstream(&stage);

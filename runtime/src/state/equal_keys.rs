@@ -1,0 +1,242 @@
+//! Finds the row of a table whose key has the value of another key, however the two are written.
+//!
+//! A key is *plain* if it is a text without quotes, a number in its shortest form, or a compact array of JSON values. For
+//! each other key, like `12.0` or `{"id": 7}`, a copy has an entry in its *index*: a hash of the key's values in any
+//! order, and the key. These entries are tombstones, so no scan shows them. They only name candidates, and stay when
+//! their rows are deleted.
+
+use std::fmt;
+
+use millstream_description::Origin;
+use millstream_planner::stage::{EqualKeys, moved_places};
+use millstream_port::StateError;
+use millstream_value::{Decimal, nesting};
+use serde::de::{Deserializer as _, MapAccess, Visitor};
+use serde_json::value::RawValue;
+
+use super::copy::LocalCopy;
+use super::entry::Entry;
+use super::table_rows;
+use crate::partitioner::fnv1a;
+
+/// A plugin puts it before a key to get the row of any equal key. A scan from it finds an entry if that can be another row.
+pub(super) const QUERY: &[u8] = b"\xff\0millstream.equal ";
+const INDEX: &[u8] = b"\xff\0=";
+/// A longer key is compared by its bytes.
+const KEY_BYTES_MAX: usize = 16 << 10;
+
+/// The values of a key.
+struct Key {
+    values: Vec<Value>,
+    /// Those of an object.
+    names: Vec<String>,
+    is_composite: bool,
+}
+
+#[derive(Clone)]
+struct Value {
+    /// Without quotes and escapes.
+    text: String,
+    spelling: Spelling,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Spelling {
+    Quoted,
+    /// Any other JSON.
+    Json,
+    /// A whole key that may be a number or a text, like `1.10`.
+    Untyped,
+}
+
+/// Returns the entry of the index for a key that is not plain.
+pub(super) fn index_entry(key: &[u8]) -> Option<Vec<u8>> {
+    let may_differ = match key {
+        [b'{' | b'[' | b'"' | b' ', ..] => true,
+        [b'-' | b'0'..=b'9', ..] => !key.iter().all(u8::is_ascii_digit),
+        _ => false,
+    };
+    let parsed = may_differ.then(|| Key::parse(key)).flatten()?;
+    (parsed.plain(&parsed.values) != key).then(|| [&parsed.prefix_in_index(), key].concat())
+}
+
+/// False if each key can only find the row with its own bytes.
+pub(super) fn has_other_rows(copies: &[&LocalCopy], rules: &EqualKeys) -> Result<bool, StateError> {
+    Ok(!rules.names.table.is_empty() || !indexed(copies, INDEX, 1)?.is_empty())
+}
+
+/// Returns the key of a lookup that must belong to the partition of its record. A plugin asks for other keys than
+/// arrays by their bytes first.
+pub(super) fn placed(key: &[u8]) -> Option<&[u8]> {
+    key.strip_prefix(QUERY).map_or(Some(key), |key| key.starts_with(b"[").then_some(key))
+}
+
+fn indexed(copies: &[&LocalCopy], prefix: &[u8], at_most: usize) -> Result<Vec<Vec<u8>>, StateError> {
+    // A hash has four bytes, and no key in the index has the byte 255.
+    table_rows::keys_in(copies, &(prefix.to_vec()..[prefix, &[u8::MAX; 5]].concat()), at_most)
+}
+
+/// Returns the answer to a key that follows [`QUERY`].
+pub(super) fn look_up(
+    (copies, truncates): (&[&LocalCopy], &[Origin]),
+    rules: &EqualKeys,
+    key: &[u8],
+) -> Result<Option<Entry>, StateError> {
+    let first_row = |keys: &[Vec<u8>]| {
+        let rows = table_rows::look_up(copies, truncates, keys, usize::MAX)?;
+        Ok::<_, StateError>(rows.into_iter().flatten().flatten().next())
+    };
+    let Some(wanted) = Key::parse(key) else { return first_row(&[key.to_vec()]) };
+    let is_equal = |key: &Vec<u8>| Key::parse(key).is_some_and(|row| wanted.finds(&row, rules));
+    let mut usual = vec![key.to_vec(), wanted.plain(&wanted.values_for(&rules.names.table, rules))];
+    usual.extend(wanted.values.first().filter(|_| !wanted.is_composite).map(|only| only.text.clone().into()));
+    usual.retain(is_equal);
+    if let Some(row) = first_row(&usual)? {
+        return Ok(Some(row));
+    }
+    let prefix = wanted.prefix_in_index();
+    let others =
+        indexed(copies, &prefix, usize::MAX)?.into_iter().map(|entry| entry[prefix.len()..].to_vec());
+    first_row(&Vec::from_iter(others.filter(is_equal)))
+}
+
+impl Key {
+    /// Returns `None` for a key that is not text, or is too long.
+    fn parse(key: &[u8]) -> Option<Self> {
+        let text = str::from_utf8(key).ok().filter(|_| key.len() <= KEY_BYTES_MAX)?;
+        let is_json = text.trim_start().starts_with(['{', '[', '"']) && nesting::check(key).is_ok();
+        let parsed = is_json.then(|| Self::of_json(serde_json::from_str(text).ok()?)).flatten();
+        parsed.or_else(|| Some(Self::single(Value { text: text.to_owned(), spelling: Spelling::Untyped })))
+    }
+
+    fn of_json(json: &RawValue) -> Option<Self> {
+        let (names, values): (Vec<String>, Vec<&RawValue>) = match json.get().as_bytes() {
+            [b'{', ..] => serde_json::Deserializer::from_str(json.get()).deserialize_map(Members).ok()?,
+            [b'[', ..] => (Vec::new(), serde_json::from_str(json.get()).ok()?),
+            _ => return Some(Self::single(Value::of(json))),
+        };
+        match values[..] {
+            // The wrapper of Kafka Connect.
+            [_, payload] if names == ["schema", "payload"] => Self::of_json(payload),
+            [only] if !names.is_empty() => {
+                let inner = Self::of_json(only)?;
+                Some(if inner.is_composite || !inner.names.is_empty() {
+                    inner
+                } else {
+                    Self { names, ..inner }
+                })
+            }
+            _ => {
+                Some(Self { values: values.into_iter().map(Value::of).collect(), names, is_composite: true })
+            }
+        }
+    }
+
+    fn single(value: Value) -> Self {
+        Self { values: vec![value], names: Vec::new(), is_composite: false }
+    }
+
+    /// Returns the plain key that has these values.
+    fn plain(&self, values: &[Value]) -> Vec<u8> {
+        let json = |value: &Value| match value.spelling {
+            Spelling::Quoted if !value.spells_json() => serde_json::Value::from(&*value.text).to_string(),
+            _ => value.shortest(),
+        };
+        match values {
+            [only] if !self.is_composite => only.shortest().into_bytes(),
+            _ => format!("[{}]", Vec::from_iter(values.iter().map(json)).join(",")).into_bytes(),
+        }
+    }
+
+    fn prefix_in_index(&self) -> Vec<u8> {
+        let mut values = Vec::from_iter(self.values.iter().map(Value::shortest));
+        values.sort_unstable();
+        [INDEX, &fnv1a(values.join("\0").as_bytes()).to_be_bytes()].concat()
+    }
+
+    /// Returns the values of a record's key in the order of these columns.
+    fn values_for(&self, columns: &[String], rules: &EqualKeys) -> Vec<Value> {
+        let names = if self.names.is_empty() { &rules.names.record } else { &self.names };
+        match moved_places(columns, names).filter(|places| places.len() == self.values.len()) {
+            Some(places) => places.into_iter().map(|at| self.values[at].clone()).collect(),
+            None => self.values.clone(),
+        }
+    }
+
+    /// True if a record with this key gets the row with another.
+    fn finds(&self, row: &Self, rules: &EqualKeys) -> bool {
+        if self.is_composite != row.is_composite || self.values.len() != row.values.len() {
+            return false;
+        }
+        // A field with another name identifies another kind of row.
+        let has_name = |name: &String| row.names.iter().any(|other| other.eq_ignore_ascii_case(name));
+        if !row.names.is_empty() && !self.names.iter().all(has_name) {
+            return false;
+        }
+        if !self.is_composite {
+            return self.values[0].finds(&row.values[0]);
+        }
+        let columns = if row.names.is_empty() { &rules.names.table } else { &row.names };
+        self.values_for(columns, rules).iter().zip(&row.values).all(|(own, other)| {
+            match (own.spelling, other.spelling) {
+                (Spelling::Quoted, Spelling::Quoted) => own.text == other.text,
+                (Spelling::Quoted, _) => {
+                    rules.ignores_quotes && own.spells_json() && own.text == other.shortest()
+                }
+                (_, Spelling::Quoted) => {
+                    rules.ignores_quotes && other.spells_json() && other.text == own.shortest()
+                }
+                _ => own.shortest() == other.shortest(),
+            }
+        })
+    }
+}
+
+impl Value {
+    fn of(json: &RawValue) -> Self {
+        match serde_json::from_str(json.get()) {
+            Ok(text) => Self { text, spelling: Spelling::Quoted },
+            Err(_) => Self { text: json.get().to_owned(), spelling: Spelling::Json },
+        }
+    }
+
+    /// A text like `007` or `"1e2"` is an id, and not a number.
+    fn number(&self) -> Option<Decimal> {
+        let is_id = matches!(self.text.trim_start_matches('-').as_bytes(), [b'0', b'0'..=b'9', ..])
+            || (self.spelling == Spelling::Quoted && self.text.contains(['e', 'E']));
+        if is_id { None } else { Decimal::parse(&self.text) }
+    }
+
+    /// Returns the shortest form of a number, and any other value as it is.
+    fn shortest(&self) -> String {
+        self.number().map_or_else(|| self.text.clone(), |number| number.to_string())
+    }
+
+    /// True for the texts `7` and `true`, but not for `7.0`.
+    fn spells_json(&self) -> bool {
+        matches!(&*self.text, "true" | "false")
+            || self.number().is_some_and(|number| number.to_string() == self.text)
+    }
+
+    /// Compares two whole keys. A number finds `1.50` for 1.5, but the text `1.1` does not find `1.10`.
+    fn finds(&self, row: &Self) -> bool {
+        self.text == row.text
+            || (self.spelling == Spelling::Json && self.shortest() == row.shortest())
+            || (row.spelling == Spelling::Json && self.text == row.shortest())
+    }
+}
+
+/// Reads the names and the values of an object in their order.
+struct Members;
+
+impl<'de> Visitor<'de> for Members {
+    type Value = (Vec<String>, Vec<&'de RawValue>);
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        std::iter::from_fn(|| map.next_entry::<String, &RawValue>().transpose()).collect()
+    }
+}

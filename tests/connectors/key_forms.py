@@ -1,0 +1,222 @@
+"""Joins by time, foreign keys and lookups with keys in different forms. Plain Python computes the results."""
+
+import json
+from collections import Counter
+
+from changing_rows import builtin
+from checks import chosen_platforms, equal, eventually, not_in_gate, run_tests, until_equal
+from key_columns import COLUMNS, SALES, TABLE, query, rows, send, sums, totals
+from node import Node
+from platforms import Cluster, Workers
+
+EVENTS = {"partitions": 3}
+
+
+def pipeline(name, stages, topics=(), edition=1):
+    """Each stage reads `in` unless it says otherwise, and writes the topic with its name. `@` stands for `NAME.`."""
+    stages = {one: ({} if "sql" in of else {"from": "@in"}) | of | {"to": f"@{one}"} for one, of in stages.items()}
+    topics = {f"@{one}": EVENTS for one in ["in", *stages]} | dict(topics)
+    file = json.dumps({"pipeline": name, "edition": edition, "topics": topics, "stages": stages})
+    return json.loads(file.replace("@", f"{name}."))
+
+
+def apply(node, *arguments, **options):
+    node.apply(pipeline(*arguments, **options))
+
+
+def join(a, b, **config):
+    return builtin("join", topics={"a": f"@{a}", "b": f"@{b}"}, **config) | {"from": [f"@{a}", f"@{b}"]}
+
+
+def by_time(a, b, by=None, **config):
+    keys = {"by": {f"@{a}": by[0], f"@{b}": by[1]}} if by else {}
+    return join(a, b, **(config or {"within": "1h"})) | {"read": "events"} | keys
+
+
+def results(node, topic):
+    return [(key, json.loads(value)) for key, value in node.records(topic)]
+
+
+def expect_stop(node, reason):
+    eventually(lambda: reason in node.attempt("status", "--json").stdout, reason)
+
+
+def pairs(node, topic):
+    return Counter((key, row["a"]["total"], row["b"]["total"]) for key, row in results(node, topic))
+
+
+@not_in_gate
+def test_a_join_by_time_pairs_columns_by_name(node):
+    objects = builtin("jq", program="emit({key: {day, shop}})")
+    stages = {
+        "a": {"by": ["shop", "day"]},
+        "b": {"by": ["day", "shop"]},
+        "c": objects,
+        "keys": by_time("a", "b"),
+        "objects": by_time("a", "c"),
+        "listed": by_time("in", "b", (["shop", "day"], "$key")),
+        "crossed": by_time("in", "b", (["day", "shop"], ["shop", "day"])),
+    }
+    apply(node, "time", stages)
+    send(node, "time.in", SALES.items())
+
+    def expected(a_by, b_by):
+        keyed = [(a, b, [a[field] for field in a_by]) for a in SALES.values() for b in SALES.values()]
+        matching = [(a, b, key) for a, b, key in keyed if key == [b[field] for field in b_by]]
+        return Counter(("[{},{}]".format(*key), a["total"], b["total"]) for a, b, key in matching)
+
+    for name in ("keys", "objects", "listed"):
+        until_equal(lambda name=name: pairs(node, f"time.{name}"), expected(["shop", "day"], ["shop", "day"]), name)
+    until_equal(lambda: pairs(node, "time.crossed"), expected(["day", "shop"], ["shop", "day"]), "two lists")
+
+
+@not_in_gate
+def test_a_foreign_key_pairs_columns_by_name_or_else_by_position(node):
+    stages = {
+        "totals": totals(["day", "shop"]),
+        "query": {"sql": query("day, shop").replace("sales", '"@in"')},
+        "renamed": builtin("jq", program="{store: .shop, date: .day, total}"),
+        "a": join("in", "totals", by={"a": ["shop", "day"]}),
+        "b": join("in", "query", by={"a": ["shop", "day"]}),
+        "c": join("renamed", "totals", by={"a": ["date", "store"]}),
+    }
+    apply(node, "fk", stages, {"@in": TABLE | {"columns": COLUMNS}, "@query": TABLE})
+    changes = {n: None if sale["shop"] == 1 else sale | {"day": 3} for n, sale in SALES.items() if sale["shop"] < 2}
+    for sent in (SALES, changes):
+        send(node, "fk.in", sent.items())
+        sales = {n: sale for n, sale in (SALES | sent).items() if sale}
+        expected = {str(n): sums(sales)[sale["shop"], sale["day"]] for n, sale in sales.items()}
+        for topic in ("fk.a", "fk.b", "fk.c"):
+            until_equal(lambda of=topic: {n: row["b"]["total"] for n, row in rows(node, of).items()}, expected, topic)
+
+
+@not_in_gate
+def test_keys_that_can_never_match_are_refused_or_stop(node):
+    stages = {"a": totals(["shop", "day"]), "b": totals(["shop"])}
+    apply(node, "never", stages)
+    for timed in (by_time("a", "b"), by_time("in", "b", (["shop", "day"], "$key"))):
+        done = node.attempt("validate", node.write(pipeline("never", stages | {"join": timed})))
+        assert done.returncode != 0 and "does not match the key (shop, day)" in done.stdout + done.stderr, done
+    for name, joined, reason in (
+        ("one", join("b", "a", by={"a": "shop"}), "which has 2 columns"),
+        ("two", join("a", "b", by={"a": ["shop", "day"]}), "can never match the foreign key"),
+        ("field", by_time("in", "a", ("shop", "$key")), "can never match the key (shop, day)"),
+    ):
+        apply(node, name, stages | {"join": joined})
+        send(node, f"{name}.in", SALES.items())
+        expect_stop(node, reason)
+        equal([], node.records(f"{name}.join"))
+        node.run("pipeline", "delete", name)
+
+
+@not_in_gate
+def test_the_first_edition_joins_keys_by_value_and_keeps_their_bytes(node):
+    stages = {"within": by_time("in", "b", within="1h", unmatched="a"), "as_of": by_time("in", "b", as_of="b")}
+    apply(node, "bytes", stages, {"@b": EVENTS})
+    # The key of each side, and that of their pair.
+    keys = [
+        ("EUR", '"EUR"', "EUR"),
+        ('{"id": 7}', "7", "7"),
+        *[[same] * 3 for same in ('"USD"', '{"id": 8}', "[1, 2]")],
+    ]
+    send(node, "bytes.b", [(b, at) for at, (_, b, _) in enumerate(keys)])
+    send(node, "bytes.in", [*[(a, at) for at, (a, _, _) in enumerate(keys)], ('"alone"', 9)])
+    node.run("pipeline", "flush", "bytes")
+    paired = {key: {"a": at, "b": at} for at, (_, _, key) in enumerate(keys)}
+    equal(paired | {'"alone"': {"a": 9, "b": None}}, rows(node, "bytes.within"))
+    equal({a: {"a": at, "b": at} for at, (a, _, _) in enumerate(keys)}, rows(node, "bytes.as_of"))
+    for name in stages:
+        headers = node.run("consume", "-t", f"bytes.{name}", "--from", "beginning", "--until-end", "-f", r"%h\n")
+        assert "__by" not in headers, headers
+
+
+@not_in_gate
+def test_groups_that_look_like_json_stay_apart_in_a_join(node):
+    groups = ["x", '"x"', "7", '{"id":7}', '["1"]']
+    for edition in (1, 2):
+        name = f"texts{edition}"
+        stages = {"a": totals("k"), "b": totals("k"), "tables": join("a", "b"), "timed": by_time("a", "b")}
+        stages["foreign"] = join("a", "b", by={"a": "k"})
+        apply(node, name, stages, edition=edition)
+        send(node, f"{name}.in", enumerate({"k": k, "total": 1} for k in groups))
+        for topic in ("tables", "timed", "foreign"):
+
+            def found(topic=f"{name}.{topic}"):
+                return {key: (row["a"]["k"], row["b"]["k"]) for key, row in rows(node, topic).items()}
+
+            until_equal(found, {k: (k, k) for k in groups}, topic)
+    apply(node, "mixed", {"a": totals("k"), "join": join("a", "b")}, {"@b": TABLE})
+    send(node, "mixed.in", enumerate({"k": k, "total": 1} for k in groups[:2]))
+    expect_stop(node, "are one key beside those of a producer")
+    node.run("pipeline", "delete", "mixed")
+
+
+@not_in_gate
+def test_totals_stop_before_two_groups_get_one_key(node):
+    cases = [({}, EVENTS, [None, "null", '["null"]']), ({}, TABLE, ['["404"]', 404, "404"])]
+    cases += [({"window": "1h"}, EVENTS, ['["true"]', True, "true"]), ({}, EVENTS, ["2", '["2"]', 2])]
+    for at, (window, topic, groups) in enumerate(cases):
+        name, stage = f"twins{at}", builtin("aggregate", by="k", values={"n": "count"}, **window)
+        apply(node, name, {"out": stage}, {"@in": topic})
+        send(node, f"{name}.in", enumerate({"k": k} for k in groups[:2]))
+        if not window:
+            until_equal(lambda name=name: len(rows(node, f"{name}.out")), 2, "two of the groups have their own keys")
+        send(node, f"{name}.in", [(2, {"k": groups[2]})])
+        node.attempt("pipeline", "flush", name)
+        expect_stop(node, "would have the same key as another one")
+        node.run("pipeline", "delete", name)
+
+
+def test_a_number_and_its_text_are_one_value_in_edition_2(node):
+    values = {"d": {"distinct": "k"}, "t": {"top": 3, "of": "k"}, "z": {"top": 1, "of": "zip"}}
+    stages = {"rows": builtin("aggregate", by=[], values=values)}
+    stages["events"] = stages["rows"] | {"read": "events"}
+    apply(node, "values", stages, {"@in": {"partitions": 1, "kind": "table"}}, edition=2)
+    send(node, "values.in", enumerate({"k": k, "zip": "11"} for k in (7, "7", "07", 7.0, [7], [7])))
+    top = [{"value": 7, "count": 3}, {"value": [7], "count": 2}, {"value": "07", "count": 1}]
+    expected = {"[]": {"d": 3, "t": top, "z": [{"value": "11", "count": 6}]}}
+    for name in stages:
+        until_equal(lambda name=name: rows(node, f"values.{name}"), expected, name)
+
+
+@not_in_gate
+def test_a_lookup_finds_a_key_however_it_is_written(node):
+    look = {"tables": {"t": "@t"}}
+    stages = {"field": builtin("enrich", table="t", by="k") | look, "key": builtin("enrich", table="t") | look}
+    apply(node, "look", stages, {"@t": TABLE})
+    table = ["1", "12.0", '{"id":7}', '{"id":8 }', "1.10", '[1, "a"]', '{"b":2, "a":1.0}', "13.0", "13.00", "14.0"]
+    send(node, "look.t", [*[(key, key) for key in table], ("13.0", None), ("14.0", None)])
+    fields = [(12, "12.0"), (8, '{"id":8 }'), ("8", '{"id":8 }'), ("1.1", None), (13, "13.00"), (14, None)]
+    keys = {'[1,"a"]': '[1, "a"]', '["a",1]': None, '{"a":1,"b":2}': '{"b":2, "a":1.0}', '{"a":2,"b":1}': None}
+    keys |= {'{"id": 8}': '{"id":8 }', '{"no":8}': None}
+    send(node, "look.in", [(key, {"k": k}) for key, (k, _) in zip(keys, fields, strict=True)])
+    by_field = {key: row for key, (_, row) in zip(keys, fields, strict=True)}
+    for name, expected in (("key", keys), ("field", by_field)):
+        until_equal(lambda of=f"look.{name}": {key: row["t"] for key, row in rows(node, of).items()}, expected, name)
+
+
+@not_in_gate
+def test_a_lookup_pairs_columns_by_name(node):
+    stages = {"totals": totals(["day", "shop"]), "query": {"sql": query("day, shop").replace("sales", '"@in"')}}
+    for name in ("totals", "query"):
+        look = {"from": "@events", "by": ["shop", "day"], "tables": {"t": f"@{name}"}}
+        stages[f"of_{name}"] = builtin("enrich", table="t") | look
+    apply(node, "names", stages, {"@in": EVENTS | {"columns": COLUMNS}, "@events": EVENTS, "@query": TABLE})
+    send(node, "names.in", SALES.items())
+    node.run("pipeline", "flush", "names")
+    send(node, "names.events", SALES.items())
+    expected = {"[{},{}]".format(*group): total for group, total in sums(SALES).items()}
+    for topic in ("names.of_totals", "names.of_query"):
+        until_equal(lambda of=topic: {key: row["t"]["total"] for key, row in rows(node, of).items()}, expected, topic)
+
+
+def main():
+    tests = [test for name, test in globals().items() if name.startswith("test_")]
+    for platform in chosen_platforms():
+        print(f"on {platform}", flush=True)
+        with {"node": Node, "cluster": Cluster, "workers": Workers}[platform]() as node:
+            run_tests(tests, node)
+
+
+if __name__ == "__main__":
+    main()
