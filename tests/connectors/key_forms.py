@@ -57,7 +57,7 @@ def test_a_join_by_time_pairs_columns_by_name(node):
         "listed": by_time("in", "b", (["shop", "day"], "$key")),
         "crossed": by_time("in", "b", (["day", "shop"], ["shop", "day"])),
     }
-    apply(node, "time", stages)
+    apply(node, "time", stages, edition=2)
     send(node, "time.in", SALES.items())
 
     def expected(a_by, b_by):
@@ -80,7 +80,7 @@ def test_a_foreign_key_pairs_columns_by_name_or_else_by_position(node):
         "b": join("in", "query", by={"a": ["shop", "day"]}),
         "c": join("renamed", "totals", by={"a": ["date", "store"]}),
     }
-    apply(node, "fk", stages, {"@in": TABLE | {"columns": COLUMNS}, "@query": TABLE})
+    apply(node, "fk", stages, {"@in": TABLE | {"columns": COLUMNS}, "@query": TABLE}, edition=2)
     changes = {n: None if sale["shop"] == 1 else sale | {"day": 3} for n, sale in SALES.items() if sale["shop"] < 2}
     for sent in (SALES, changes):
         send(node, "fk.in", sent.items())
@@ -88,6 +88,26 @@ def test_a_foreign_key_pairs_columns_by_name_or_else_by_position(node):
         expected = {str(n): sums(sales)[sale["shop"], sale["day"]] for n, sale in sales.items()}
         for topic in ("fk.a", "fk.b", "fk.c"):
             until_equal(lambda of=topic: {n: row["b"]["total"] for n, row in rows(node, of).items()}, expected, topic)
+
+
+@not_in_gate
+def test_the_first_edition_keeps_the_order_of_listed_fields(node):
+    back = ["to", "from"]
+    stages = {
+        "totals": totals(["from", "to"]),
+        "foreign": join("totals", "copy", by={"a": back}),
+        "copy": {"from": "@totals"},
+        "timed": by_time("later", "totals", (back, "$key")),
+        "lookup": builtin("enrich", table="b") | {"from": "@later", "by": back, "tables": {"b": "@totals"}},
+    }
+    apply(node, "back", stages, {"@later": EVENTS})
+    trips = [{"from": "a", "to": "b", "total": 1}, {"from": "b", "to": "a", "total": 2}]
+    for topic in ("back.in", "back.later"):
+        send(node, topic, enumerate(trips))
+        node.run("pipeline", "flush", "back")
+    for name in ("foreign", "timed", "lookup"):
+        found = [(row.get("a", row)["total"], row["b"]["total"]) for row in rows(node, f"back.{name}").values()]
+        equal([(1, 2), (2, 1)], sorted(found))
 
 
 @not_in_gate
@@ -201,7 +221,8 @@ def test_a_lookup_pairs_columns_by_name(node):
     for name in ("totals", "query"):
         look = {"from": "@events", "by": ["shop", "day"], "tables": {"t": f"@{name}"}}
         stages[f"of_{name}"] = builtin("enrich", table="t") | look
-    apply(node, "names", stages, {"@in": EVENTS | {"columns": COLUMNS}, "@events": EVENTS, "@query": TABLE})
+    topics = {"@in": EVENTS | {"columns": COLUMNS}, "@events": EVENTS, "@query": TABLE}
+    apply(node, "names", stages, topics, edition=2)
     send(node, "names.in", SALES.items())
     node.run("pipeline", "flush", "names")
     send(node, "names.events", SALES.items())

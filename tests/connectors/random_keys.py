@@ -77,10 +77,9 @@ def decimal_sums(draft: Draft) -> None:
     draft.writes_table()
 
 
-def add_counts(draft: Draft, source: str, spelling: Spelling) -> str:
-    """Adds a stage that counts by `g` and `h`, in any order, as a query or as a plugin. Returns its table."""
+def add_counts(draft: Draft, source: str, spelling: Spelling, by: list[str]) -> str:
+    """Adds a stage that counts each group, as a query or as a plugin. Returns its table."""
     counts = draft.topic(f"counts{len(draft.stages)}", config=COMPACTED)
-    by = columns(draft)
     work: dict[str, Any]
     if draft.happens(0.5):
         draft.topics[source]["columns"] = f"g {spelling.column_type}, h bigint, x bigint"
@@ -104,7 +103,7 @@ def join_totals(draft: Draft) -> None:
     by = columns(draft)
     stage = draft.begin_stage()
     stage["plugins"].append(builtin("aggregate", by=by, values={"x": {"sum": "x"}}))
-    draft.add_join(add_counts(draft, stage["from"], spelling))
+    draft.add_join(add_counts(draft, stage["from"], spelling, columns(draft)))
     select_joined_totals(draft, by, "g, h")
     draft.writes_table()
 
@@ -112,8 +111,10 @@ def join_totals(draft: Draft) -> None:
 def join_own_totals(draft: Draft) -> None:
     """Joins each row with the count of its group, by a composite foreign key."""
     spelling = spell(draft, INTEGER)
-    counts = add_counts(draft, draft.begin_stage()["from"], spelling)
-    draft.add_join(counts, by={"a": columns(draft)})
+    by = columns(draft)
+    counts = add_counts(draft, draft.begin_stage()["from"], spelling, by)
+    # In the first edition, the order of a list is its meaning.
+    draft.add_join(counts, by={"a": columns(draft) if draft.edition > 1 else by})
     draft.add(jq("{g: .a.g, h: .b.h, x: .b.n}"))
     draft.select(x="count(*) OVER (PARTITION BY g, h)")
     read_integer(draft)

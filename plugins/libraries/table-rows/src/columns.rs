@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use millstream_sdk::check_json_nesting;
+use record_identity::ignores_quotes;
 use serde_json::value::RawValue;
 
 /// In a join with a foreign key, the names of a referenced key's values, as a JSON array. It is empty if they are unknown,
@@ -38,11 +39,16 @@ pub fn places_by_name(wanted: &[String], names: &[String]) -> Vec<Option<usize>>
     places
 }
 
-/// Returns the places for fields that a pipeline's file lists. They are paired by name only if all of them have a
-/// namesake. Otherwise the order of the list is its meaning.
+/// Pairs columns by name if all wanted ones have a namesake, and otherwise by position.
+pub fn places_of_namesakes(wanted: &[String], names: &[String]) -> Vec<usize> {
+    let places: Option<Vec<usize>> = places_by_name(wanted, names).into_iter().collect();
+    places.unwrap_or_else(|| (0..wanted.len()).collect())
+}
+
+/// Returns the places for fields that a pipeline's file lists. In the first edition, the order of the list is its
+/// meaning: `[to, from]` finds the way back in a table with the key `[from, to]`.
 pub fn places_of_listed(listed: &[String], names: &[String]) -> Vec<usize> {
-    let places: Option<Vec<usize>> = places_by_name(listed, names).into_iter().collect();
-    places.unwrap_or_else(|| (0..listed.len()).collect())
+    if ignores_quotes() { places_of_namesakes(listed, names) } else { (0..listed.len()).collect() }
 }
 
 /// Grows with the steps at the end of two paths that are equal, like those of `after.shop.id` and `Shop.id`. It is 0

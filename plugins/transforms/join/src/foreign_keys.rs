@@ -3,7 +3,7 @@
 //! The shuffle names the latter in a header. Under the legacy rules it does not, and columns are paired by position.
 
 use millstream_sdk::prelude::*;
-use table_rows::columns::{COLUMNS_HEADER, places_of_listed, values_of};
+use table_rows::columns::{COLUMNS_HEADER, places_of_listed, places_of_namesakes, values_of};
 use table_rows::{names_in_key, plain_key};
 
 /// The keys of the store: the columns of the last foreign key, those of the last referenced key, and a mark that two
@@ -79,7 +79,7 @@ impl ForeignKeys {
         else {
             return Ok(());
         };
-        let places = places_of_listed(&foreign, &referenced);
+        let places = places_of_namesakes(&foreign, &referenced);
         if places.into_iter().eq(0..referenced.len()) {
             return self.columns.put(FITS, Vec::new());
         }

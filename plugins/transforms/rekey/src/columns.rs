@@ -8,7 +8,7 @@ use millstream_sdk::prelude::*;
 use record_identity::canonical;
 use serde::Deserialize;
 use serde_json::Value;
-use table_rows::columns::{places_by_name, places_of_listed, values_of};
+use table_rows::columns::{places_by_name, places_of_listed, places_of_namesakes, values_of};
 use table_rows::{names_in_key, plain_key, twins};
 
 #[derive(Deserialize)]
@@ -194,7 +194,9 @@ impl<'k> Found<'k> {
             return None;
         }
         if common.form == Form::Listed {
-            return Some(places_of_listed(&common.names, &self.names));
+            // An object never matched a list in release 0.4, so no file relies on its order.
+            let pair = if self.is_object { places_of_namesakes } else { places_of_listed };
+            return Some(pair(&common.names, &self.names));
         }
         let mut places = places_by_name(&common.names, &self.names);
         places.resize(count, None);

@@ -129,7 +129,12 @@ pub(super) fn lookup_keys(
             Some(before) => before.table.clone(),
             None => names(pipelines.key_of(topic, 0)),
         };
-        let record = names(pipelines.key_behind(&Writer { part: part.clone(), spec, facts }, at, 0));
+        // In the first edition, the order of a `by` is its meaning.
+        let record = if spec.edition == 1 && part.reading.changes_keys {
+            Vec::new()
+        } else {
+            names(pipelines.key_behind(&Writer { part: part.clone(), spec, facts }, at, 0))
+        };
         Some((part.name.clone(), KeyNames { record, table }))
             .filter(|(_, names)| *names != KeyNames::default())
     };
