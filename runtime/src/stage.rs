@@ -45,8 +45,8 @@ pub use rejection::headers as dead_letter_headers;
 pub use deployment::{Canary, RolledBack};
 pub use millstream_description::{CHANGE_HEADER, ORDER_HEADER, REPLAY_HEADER, RecordPlace};
 pub use millstream_planner::stage::{
-    Deletes, KEY_HEADER, Numbering, Numbers, PLUGINS_MAX, REPARTITION_PREFIX, RetryPolicy, SHUFFLE_BYTES_MAX,
-    SOURCE_HEADER, TOPICS_MAX, repartition_topic,
+    Deletes, KEY_HEADER, LostOrder, Numbering, Numbers, PLUGINS_MAX, REPARTITION_PREFIX, RetryPolicy,
+    SHUFFLE_BYTES_MAX, SOURCE_HEADER, TOPICS_MAX, repartition_topic,
 };
 pub use millstream_port::{
     AnyFactory, AnyPort, Commit, CommittedOffset, Delivery, FetchedPartition, LOAD_TIME_MIN_MS, OutputBatch,

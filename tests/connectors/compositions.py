@@ -108,17 +108,16 @@ def test_equal_timestamps_keep_their_order_if_a_plugin_removes_headers(node: Nod
 @not_in_gate
 def test_equal_timestamps_keep_their_order_behind_a_join_that_spreads_them(node: Node, _: Postgres) -> None:
     spread = builtin("jq", program="emit({value: .order, key: .order.id})")
-    for name, mode in [("versions", {"as_of": "shop"}), ("pairs", {"within": "1h"}), ("warned", {"within": "1h"})]:
+    for name, mode in [("versions", {"as_of": "shop"}), ("pairs", {"within": "1h"}), ("fused", {"within": "1h"})]:
         topics = {"order": f"{name}.in", "shop": f"{name}.shops"}
         join = builtin("join", topics=topics, **mode)
         pipeline = pipeline_of(name, *([[join], [spread]] if name == "pairs" else [[join, spread]]), [ENDS_BY_SHOP])
         pipeline["topics"][f"{name}.shops"] = kept(3)
         pipeline["stages"]["s0"] |= {"from": list(topics.values()), "idle": "never"}
         node.apply(pipeline)
-        if name != "warned":
-            produce(node, f"{name}.shops", [(shop, {"at": 0}) for shop in range(21)])
-            check_ends(node, pipeline)
-        equal(name == "warned", "lost their order" in node.run("validate", "--json", node.write(pipeline)))
+        produce(node, f"{name}.shops", [(shop, {"at": 0}) for shop in range(21)])
+        check_ends(node, pipeline)
+        assert "lost their order" not in node.run("validate", "--json", node.write(pipeline))
 
 
 def test_the_header_of_the_order_does_not_change_a_sample(node: Node, _: Postgres) -> None:
@@ -178,6 +177,11 @@ def check_warnings_of_legacy_stages(node: Node) -> None:
     pipeline["topics"]["tied.other"] = kept(3)
     pipeline["stages"]["s1"] |= {"from": list(topics.values()), "by": "$key"}
     assert not warns(pipeline)
+    join = builtin("join", topics={"a": "tied.in", "b": "tied.other"}, within="1h")
+    pipeline = pipeline_of("tied", [join, away], [ENDS_BY_SHOP])
+    pipeline["topics"]["tied.other"] = kept(3)
+    pipeline["stages"]["s0"]["from"] = ["tied.in", "tied.other"]
+    assert "new keys to the results of its state" in node.run("validate", "--json", node.write(pipeline))
 
 
 def test_validate_warns_of_equal_timestamps_that_are_taken_as_they_arrive(*_: object) -> None:

@@ -87,6 +87,19 @@ pub struct Numbering {
     pub keeping_plugins: u64,
     /// A bit for each output topic behind which no plugin needs it.
     pub other_topics: u64,
+    /// A bit for each input in which the records without a number have lost their order.
+    pub lost_inputs: u64,
+    /// The most that is lost in these.
+    pub lost: Option<LostOrder>,
+}
+
+/// The records of a topic whose order other pipelines may have changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LostOrder {
+    BetweenPartitions,
+    BetweenKeys,
+    Everywhere,
 }
 
 /// The numbers of a stage's outputs.
@@ -102,12 +115,14 @@ pub enum Numbers {
     Added,
     /// They always get one, because other records of their partition take another way.
     Forked,
+    /// They are results of its state, whose partition is their origin.
+    Renewed,
 }
 
 impl Numbering {
-    /// True if the stage numbers the records that it passes on.
+    /// True if the stage numbers its outputs.
     pub fn adds(&self) -> bool {
-        matches!(self.numbers, Numbers::Added | Numbers::Forked)
+        matches!(self.numbers, Numbers::Added | Numbers::Forked | Numbers::Renewed)
     }
 }
 

@@ -32,6 +32,8 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
     keys.needs_confirmed_schemas = !stage.reading.rules.is_legacy();
     keys.commit_interval = commit_interval(spec, stage);
     keys.numbering = numbering_of(spec, stage);
+    keys.takes_any_tie = spec.takes_any_tie;
+    keys.is_reordered = spec.plan.as_ref().is_some_and(|plan| plan.is_reordered(&stage.name));
     for (used, deletes) in stage.plugins.iter().zip(&mut keys.deletes) {
         let plugin = &used.step.description;
         *deletes = used.step.deletes;

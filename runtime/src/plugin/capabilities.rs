@@ -24,6 +24,10 @@ pub struct Capabilities {
     pub(crate) metrics: Arc<PluginMetrics>,
     pub(crate) expected: Arc<Expected>,
     pub(crate) prefixes: PipelinePrefixes,
+    /// True if earlier stages can change the order in which the records of a group arrive.
+    pub(crate) is_reordered: bool,
+    /// True if the pipeline's file has `ties: any`.
+    pub(crate) takes_any_tie: bool,
     /// The name of the view that the instance belongs to.
     pub(crate) view: Option<Arc<str>>,
     /// The pipeline of the instance, and the consumer group of its stage. Both are empty in a trial.
@@ -45,6 +49,8 @@ impl Capabilities {
             metrics,
             expected,
             prefixes,
+            is_reordered: false,
+            takes_any_tie: false,
             view: None,
             pipeline: String::new(),
             group: String::new(),

@@ -69,6 +69,12 @@ impl HostState {
         if let Some(edition) = capabilities.edition {
             wasi.env("MILLSTREAM_EDITION", edition.to_string());
         }
+        if capabilities.is_reordered {
+            wasi.env("MILLSTREAM_REORDERED", "1");
+        }
+        if capabilities.takes_any_tie {
+            wasi.env("MILLSTREAM_TIES", "any");
+        }
         let wasi = wasi.build();
         let mut table = ResourceTable::new();
         table.set_max_capacity(RESOURCES_MAX);

@@ -1,6 +1,6 @@
 //! The part of WASI 0.2 that plugins can use: streams, polling, clocks, random bytes and the three standard streams.
-//! Files are only the plugin's own data files. There are no sockets and no arguments. The only environment variable is
-//! the edition of the pipeline's file.
+//! Files are only the plugin's own data files. There are no sockets and no arguments. Environment variables tell only
+//! `edition` and `ties` of the pipeline's file, and whether records arrive out of order.
 
 mod denied;
 mod files;

@@ -4,6 +4,7 @@ mod captured;
 pub(super) mod crash_lines;
 mod deletes;
 mod functions;
+pub(super) mod lost_origins;
 mod narrow;
 mod numbers;
 mod phases;
@@ -58,6 +59,8 @@ pub(crate) struct Chain {
     feeds_copy: bool,
     ends_query: bool,
     numbering: Numbering,
+    /// Orders the numbered results of timers.
+    timer_results: u64,
     /// The input of the last plugin that was called; none if that is the stage's own input.
     derived: Option<InputBatch>,
     /// The index of the last plugin that was called; none if `derived` or the input is the result.
@@ -231,6 +234,7 @@ impl Chain {
             feeds_copy: spec.keys.feeds_copy,
             ends_query: spec.keys.piece.is_some_and(|piece| piece.is_last),
             numbering: spec.keys.numbering,
+            timer_results: 0,
             derived: None,
             last: None,
             field: spec.time.field.clone(),

@@ -176,6 +176,10 @@ pub struct KeyUse {
     /// The plugin that writes the rows of a table to a shuffle.
     pub shuffles_rows_at: Option<usize>,
     pub numbering: Numbering,
+    /// True if its plugin has to let numbered records wait, although it would judge them at once.
+    pub is_reordered: bool,
+    /// True if its file has `ties: any`.
+    pub takes_any_tie: bool,
     /// A bit for each plugin that [ticks](millstream_description::Description::ticks).
     pub ticks: u64,
     /// True if the plugin with state gets [`START_TIMER`](millstream_description::START_TIMER).

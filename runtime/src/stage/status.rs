@@ -422,6 +422,8 @@ impl StageShared {
             metrics: Arc::clone(&self.plugin_metrics[index]),
             expected: self.warnings.expected_by(index, plugin),
             prefixes: self.prefixes.clone(),
+            is_reordered: self.spec.keys.is_reordered,
+            takes_any_tie: self.spec.keys.takes_any_tie,
             pipeline: self.spec.pipeline.clone(),
             group: self.spec.group.clone(),
             needs_confirmed_schemas: self.spec.keys.needs_confirmed_schemas,

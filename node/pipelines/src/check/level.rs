@@ -70,14 +70,14 @@ pub(super) fn check_queues(peers: &dyn Peers, spec: &PipelineSpec) -> Result<(),
     Err(vec![error_at(&spec.file, sink.place, message, Some(remedy))])
 }
 
-/// Returns an error if the file has an edition that older brokers lack.
+/// Returns an error if the file has a key about its meaning that older brokers lack.
 pub(super) fn check_edition(peers: &dyn Peers, spec: &PipelineSpec) -> Result<(), Vec<Problem>> {
     let ClusterLevel { current, remedy } = peers.cluster_level();
-    if spec.edition == 1 || current >= EDITION_LEVEL {
+    if (spec.edition == 1 && !spec.takes_any_tie) || current >= EDITION_LEVEL {
         return Ok(());
     }
-    let message =
-        format!("\"edition\" needs cluster level {EDITION_LEVEL}, and the cluster has level {current}");
+    let key = if spec.edition > 1 { "edition" } else { "ties" };
+    let message = format!("{key:?} needs cluster level {EDITION_LEVEL}, and the cluster has level {current}");
     Err(vec![error_at(&spec.file, Place::default(), message, Some(format!("{remedy}; or delete that line")))])
 }
 

@@ -6,11 +6,14 @@
 //!   Those with equal times have the order of their origin.
 //! - With `grace: none`, the rule gets each record at once, and reports if that has changed the answer. Such a record is counted
 //!   as late.
+//! - If earlier stages can reorder the records of a group, those with a number wait even then, and keep the order of their origin.
+//!   Only its own call can reject a record. So with `reject`, the winners wait, and the gate stops if one was the wrong one.
 //!
 //! No timer is later than a record and its grace. A flush moves event time to the last timer, so it would otherwise make
 //! the gate forget its groups, and the next records late.
 
 mod memory;
+mod ties;
 mod waiting;
 
 pub use memory::{Memory, Slot};
@@ -21,7 +24,13 @@ use record_identity::{Identity, Missing, hex, sha256};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use ties::Ties;
+pub use ties::{lost_lane, lost_tie};
+use waiting::Wait;
 pub use waiting::{Held, Waiting, order_of};
+
+/// The host sets it if earlier stages can reorder the records of a group.
+const REORDERED: &str = "MILLSTREAM_REORDERED";
 
 const DROPPED_RECORDS: &str = "dropped_records";
 const LATE_RECORDS: &str = "late_records";
@@ -52,6 +61,9 @@ pub trait Rule {
     const SLOTS: &[i64];
 
     fn judge(&self, memory: &mut Memory<Self::Entry>, record: &Candidate<'_>) -> Result<Verdict>;
+
+    /// Returns how many records with this group and time would still pass.
+    fn room(&self, memory: &Memory<Self::Entry>, record: &Candidate<'_>) -> Result<u64>;
 
     /// Returns the reason for rejecting a record that does not pass.
     fn reason(&self) -> String;
@@ -123,6 +135,9 @@ pub struct Gate<R: Rule> {
     group_prefix: String,
     memory: Memory<R::Entry>,
     waiting: Waiting,
+    ties: Ties,
+    /// True if records with a number wait although there is no grace.
+    lines_up: bool,
     timers: Timers,
     /// The number of a call, and the earliest time of the records that have begun to wait in it.
     earliest: Option<(u64, i64)>,
@@ -141,9 +156,11 @@ impl<R: Rule> Gate<R> {
             rule,
             identity: Identity::new(settings.by.clone(), settings.missing)?,
             group_prefix: format!("{} ", hex(&sha256([settings.by.join("\n").as_bytes()])[..4])),
+            lines_up: settings.grace_ms.is_none() && std::env::var_os(REORDERED).is_some(),
             settings,
             memory: Memory::open()?,
             waiting: Waiting::open()?,
+            ties: Ties::open()?,
             timers: Timers::open()?,
             earliest: None,
             has_warned: false,
@@ -174,27 +191,65 @@ impl<R: Rule> Gate<R> {
             return Err("it has no valid timestamp: give the stage a `time`".into());
         }
         if self.settings.grace_ms.is_some() && at >= self.waits_from()? {
-            self.waiting.add(record, &group)?;
-            // The release of a record sets the timer of the next one, so only the earliest of a batch needs one now.
-            let call = self.waiting.call_number();
-            if self.earliest.is_none_or(|(of, earliest)| of != call || at < earliest) {
-                self.wake_after(at)?;
-                self.earliest = Some((call, at));
-            }
+            return self.hold(record, &group, at, Wait::ForTime);
+        }
+        let order = self.lines_up.then(|| order_of(record)).flatten();
+        let rejects = self.settings.failing == Failing::Reject;
+        if !rejects && self.line_up(record, &group, order, Wait::InLine)? {
             return Ok(());
         }
-        let (passes, is_news) = self.judge(&group, at, record.value())?;
+        let (verdict, is_news) = self.judge(&group, at, record.value())?;
+        let passes = verdict == Verdict::Passes;
+        if let Some(order) = order.filter(|_| rejects && !passes) {
+            self.ties.check_loser(record, &group, order, verdict == Verdict::Overtaken)?;
+        }
         if is_news {
             self.timers.set(Clock::Event, WAKE, at)?;
         } else if self.memory.is_stale(self.remembers_from()?) {
             // After a record far ahead of the others, no slot is new for a long time.
             self.timers.set(Clock::Event, WORK, 0)?;
         }
+        if rejects && passes && self.line_up(record, &group, order, Wait::AsWinner)? {
+            return Ok(());
+        }
         match &self.settings.failing {
             _ if passes => out.keep(record),
             Failing::Drop => metrics::counter(DROPPED_RECORDS, 1)?,
             Failing::Reject => return Err(Error::reject(self.rule.reason())),
             Failing::To(topic) => out.record(record).topic(topic.as_str()).emit()?,
+        }
+        Ok(())
+    }
+
+    /// Lets a record with a number wait for the earlier ones of its origin. Returns false if it does not wait.
+    fn line_up(
+        &mut self,
+        record: &Record<'_>,
+        group: &[u8],
+        order: Option<&[u8]>,
+        wait: Wait,
+    ) -> Result<bool> {
+        let Some(order) = order else { return Ok(false) };
+        let waits_from = self.waits_from()?;
+        let Some(until) = self.ties.line_up(group, order, record.timestamp(), waits_from)? else {
+            return Ok(false);
+        };
+        self.hold(record, group, until, wait).map(|()| true)
+    }
+
+    /// Lets a record wait until event time has passed `at`.
+    fn hold(&mut self, record: &Record<'_>, group: &[u8], at: i64, wait: Wait) -> Result<()> {
+        self.waiting.add_for(record, group, at, wait)?;
+        match order_of(record) {
+            Some(order) if wait == Wait::AsWinner => self.ties.add_winner(record, group, order)?,
+            Some(order) => self.ties.add(record, group, order)?,
+            None => {}
+        }
+        // The release of a record sets the timer of the next one, so only the earliest of a batch needs one now.
+        let call = self.waiting.call_number();
+        if self.earliest.is_none_or(|(of, earliest)| of != call || at < earliest) {
+            self.wake_after(at)?;
+            self.earliest = Some((call, at));
         }
         Ok(())
     }
@@ -207,14 +262,14 @@ impl<R: Rule> Gate<R> {
         })
     }
 
-    /// Returns true if a record passes, and true if it begins a new span of time, so that older ones may expire.
-    fn judge(&mut self, group: &[u8], at: i64, value: Option<&[u8]>) -> Result<(bool, bool)> {
+    /// Returns the verdict on a record, and true if it begins a new span of time, so that older ones may expire.
+    fn judge(&mut self, group: &[u8], at: i64, value: Option<&[u8]>) -> Result<(Verdict, bool)> {
         if group.is_empty() {
-            return Ok((true, false));
+            return Ok((Verdict::Passes, false));
         }
         let candidate = Candidate { group, at, value: value.unwrap_or_default() };
         self.memory.begin()?;
-        let passes = match self.rule.judge(&mut self.memory, &candidate)? {
+        let verdict = match self.rule.judge(&mut self.memory, &candidate)? {
             Verdict::Passes if self.memory.has_forgotten(at) => {
                 self.count_late()?;
                 if self.settings.late == Late::Reject {
@@ -222,13 +277,12 @@ impl<R: Rule> Gate<R> {
                         "late: the records of its time are forgotten; a longer `grace` keeps them".into()
                     );
                 }
-                self.settings.late == Late::Keep
+                if self.settings.late == Late::Keep { Verdict::Passes } else { Verdict::Fails }
             }
-            Verdict::Passes => true,
-            Verdict::Fails => false,
-            Verdict::Overtaken => self.count_late().map(|()| false)?,
+            Verdict::Overtaken => self.count_late().map(|()| Verdict::Overtaken)?,
+            verdict => verdict,
         };
-        Ok((passes, self.memory.end()?))
+        Ok((verdict, self.memory.end()?))
     }
 
     fn count_late(&mut self) -> Result<()> {
@@ -273,10 +327,23 @@ impl<R: Rule> Gate<R> {
     }
 
     fn release(&mut self, held: &Held, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        let passes = match self.judge(held.group(), held.at, held.value()) {
+        let (group, at, order) = (held.group(), held.time, held.order());
+        if held.wait != Wait::ForTime {
+            self.ties.remove(group, order, held.wait == Wait::AsWinner)?;
+        }
+        if held.wait == Wait::AsWinner {
+            return held.restore(out.record(timer)).emit();
+        }
+        if let Some(count) = self.ties.take(at, group, order)? {
+            self.memory.begin()?;
+            if (1..count).contains(&self.rule.room(&self.memory, &Candidate { group, at, value: &[] })?) {
+                return Err(lost_tie(at));
+            }
+        }
+        let passes = match self.judge(group, at, held.value()) {
             // A rejection would hit the timer and all its records. This one is counted as late.
             Err(Error::Reject(_)) => false,
-            judged => judged?.0,
+            judged => judged?.0 == Verdict::Passes,
         };
         match &self.settings.failing {
             _ if passes => held.restore(out.record(timer)).emit(),

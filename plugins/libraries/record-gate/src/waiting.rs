@@ -3,6 +3,8 @@
 //! A key has the record's time, its origin and place if it has them, and the number of its arrival. A value has a number of
 //! copies, and then the parts of the record. Release 0.3 wrote hashes in the place of the number, and only its
 //! entries have several copies.
+//!
+//! The key of a record that is [lined up](Wait) begins with the time for which it waits. Its own time and a letter end that key.
 
 use millstream_sdk::RecordBuilder;
 use millstream_sdk::description::{ORDER_HEADER, WAITING_STORE};
@@ -37,10 +39,26 @@ pub struct Waiting {
     numbers: State<u64>,
 }
 
+/// The reason why a record waits.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wait {
+    ForTime,
+    /// It is lined up behind the earlier records of its origin.
+    InLine,
+    /// Likewise, but it has passed already.
+    AsWinner,
+}
+
+const IN_LINE: u8 = b'l';
+const AS_WINNER: u8 = b'w';
+
 /// Equal records that wait.
 pub struct Held {
     key: Vec<u8>,
     pub at: i64,
+    /// The timestamp of the record. It differs from `at` only if the record is lined up.
+    pub(crate) time: i64,
+    pub(crate) wait: Wait,
     pub copies: u64,
     /// The group, the value, the key, and the name and the value of each header: each behind its length.
     parts: Vec<u8>,
@@ -65,6 +83,11 @@ impl Waiting {
     }
 
     pub fn add(&mut self, record: &Record<'_>, group: &[u8]) -> Result<()> {
+        self.add_for(record, group, record.timestamp(), Wait::ForTime)
+    }
+
+    /// Lets a record wait until event time has passed `at`.
+    pub(crate) fn add_for(&mut self, record: &Record<'_>, group: &[u8], at: i64, wait: Wait) -> Result<()> {
         let headers = record.headers().flat_map(|header| [Some(header.key), header.value]);
         let mut parts = Vec::with_capacity(record.value().map_or(0, <[u8]>::len) + OTHER_BYTES);
         for part in [Some(group), record.value(), record.key()].into_iter().chain(headers) {
@@ -80,7 +103,7 @@ impl Waiting {
             .into());
         }
         self.numbers.update(COUNT, |count| count.unwrap_or(0) + 1)?;
-        let (at, number) = (record.timestamp(), self.numbers.update(LAST, |last| last.unwrap_or(0) + 1)?);
+        let (time, number) = (record.timestamp(), self.numbers.update(LAST, |last| last.unwrap_or(0) + 1)?);
         self.numbers.update(LATEST, |latest| latest.unwrap_or(0).max(at.unsigned_abs()))?;
         let mut key = key_at(at, 1 + NUMBER_DIGITS);
         key.push(NUMBERED);
@@ -95,7 +118,11 @@ impl Waiting {
                 .rev()
                 .map(|digit| b"0123456789abcdef"[((number >> (4 * digit)) & 15) as usize]),
         );
-        self.put(Held { key, at, copies: 1, parts })
+        if wait != Wait::ForTime {
+            key.extend(&key_at(time, 0)[..TIME_DIGITS]);
+            key.push(if wait == Wait::InLine { IN_LINE } else { AS_WINNER });
+        }
+        self.put(Held { key, at, time, wait, copies: 1, parts })
     }
 
     /// Stores records, or deletes their entry if no copy is left.
@@ -132,11 +159,25 @@ impl Waiting {
 
 impl Held {
     fn read(key: Vec<u8>, stored: &[u8]) -> Result<Self> {
-        let at = key.get(..TIME_DIGITS).and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
-        let (Some(at), Some((copies, parts))) = (at, stored.split_first_chunk()) else {
+        let time_at = |start: usize| str::from_utf8(key.get(start..start + TIME_DIGITS)?).ok()?.parse().ok();
+        let wait = match key.last().filter(|_| key.get(TIME_DIGITS + 1) == Some(&NUMBERED)) {
+            Some(&IN_LINE) => Wait::InLine,
+            Some(&AS_WINNER) => Wait::AsWinner,
+            _ => Wait::ForTime,
+        };
+        let at = time_at(0);
+        let time = if wait == Wait::ForTime { at } else { time_at(key.len() - 1 - TIME_DIGITS) };
+        let (Some(at), Some(time), Some((copies, parts))) = (at, time, stored.split_first_chunk()) else {
             return Err(Error::stop("the store \"held\" has an entry of another plugin: reset the stage"));
         };
-        Ok(Self { key, at, copies: u64::from_be_bytes(*copies), parts: parts.to_vec() })
+        Ok(Self { key, at, time, wait, copies: u64::from_be_bytes(*copies), parts: parts.to_vec() })
+    }
+
+    /// Returns its `ORIGIN PLACE`, or nothing.
+    pub(crate) fn order(&self) -> &[u8] {
+        let rest = self.key.get(TIME_DIGITS + 1..).and_then(|rest| rest.strip_prefix(&[NUMBERED; 2]));
+        let rest = rest.unwrap_or_default();
+        &rest[..rest.iter().rposition(|byte| *byte == b' ').unwrap_or(0)]
     }
 
     fn parts(&self) -> impl Iterator<Item = Option<&[u8]>> {
@@ -166,7 +207,7 @@ impl Held {
 
     /// Makes the record of a timer's output, which has no value and no headers so far.
     pub fn restore<'o, 'r>(&'r self, output: RecordBuilder<'o, 'r>) -> RecordBuilder<'o, 'r> {
-        let mut output = output.timestamp(self.at).null_key();
+        let mut output = output.timestamp(self.time).null_key();
         let mut parts = self.parts().skip(1);
         if let Some(value) = parts.next().flatten() {
             output = output.value(value);

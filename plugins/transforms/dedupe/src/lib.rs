@@ -128,6 +128,10 @@ impl Rule for Within {
         Ok(Verdict::Fails)
     }
 
+    fn room(&self, memory: &Memory<Passed>, record: &Candidate<'_>) -> Result<u64> {
+        Ok(self.nearby(memory, record)?.is_none().into())
+    }
+
     fn reason(&self) -> String {
         format!("it is a duplicate: an equal record has passed within {} ms", self.ms)
     }

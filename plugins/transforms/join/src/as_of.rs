@@ -24,7 +24,8 @@ pub(crate) struct AsOf {
     envelopes: Envelopes,
     /// By key, the latest first. `None` is a delete.
     versions: State<Option<Json>>,
-    /// By version and origin, the last place of the records that had a number.
+    /// By version and origin, the last place of the records that had a number. By version and `!`, the lane of those that
+    /// have lost their origin, or nothing if they have several.
     places: State<Bytes>,
     /// By key, the latest time for which a version was looked up.
     answered: State<i64>,
@@ -73,6 +74,7 @@ impl AsOf {
                 {
                     return Ok(());
                 }
+                self.check_tie(&version, record, value.as_ref())?;
                 self.versions.put(version, value)
             }
             None if !is_main && Change::of(record, &self.envelopes).is_truncate => Err(Error::stop(
@@ -91,6 +93,19 @@ impl AsOf {
             return Ok(true);
         }
         self.places.put(key, Bytes(place.to_vec())).map(|()| false)
+    }
+
+    /// Stops if a version differs from another one with its time, and their order is lost.
+    fn check_tie(&mut self, version: &[u8], record: &Record<'_>, value: Option<&Json>) -> Result<()> {
+        let Some(lane) = order_of(record).and_then(record_gate::lost_lane) else { return Ok(()) };
+        let key = [version, b"!"].concat();
+        let has_one_lane = self.places.get(&key)?.is_none_or(|known| known.0 == lane);
+        if !has_one_lane
+            && self.versions.get(version)?.flatten().as_ref().map(Json::text) != value.map(Json::text)
+        {
+            return Err(record_gate::lost_tie(record.timestamp()));
+        }
+        self.places.put(key, Bytes(if has_one_lane { lane } else { Vec::new() }))
     }
 
     fn release(&mut self, timer: &Record<'_>, out: &mut Output<'_>) -> Result<()> {

@@ -106,6 +106,11 @@ impl Rule for Limit {
         Ok(Verdict::Passes)
     }
 
+    fn room(&self, memory: &Memory<Passed>, record: &Candidate<'_>) -> Result<u64> {
+        let passed = memory.get(Slot::at(record.at, self.per_ms), record.group)?.unwrap_or_default();
+        Ok(self.records.get().saturating_sub(passed.count))
+    }
+
     fn reason(&self) -> String {
         format!("it is over the limit of {} records in {} ms", self.records, self.per_ms)
     }

@@ -25,6 +25,11 @@ pub fn numbering_of(spec: &PipelineSpec, part: &StageDefinition) -> Numbering {
         true if forks(spec, part, &ways) => Numbers::Forked,
         true if is_gathered_later(spec, part) => Numbers::Added,
         true if is_read => Numbers::Kept,
+        false
+            if !part.reading.rules.is_legacy() && spreads_results(part) && is_gathered_later(spec, part) =>
+        {
+            Numbers::Renewed
+        }
         _ if is_read || part.from.iter().any(|(topic, _)| is_numbered(topic)) => Numbers::Removed,
         _ => Numbers::Ignored,
     };
@@ -33,8 +38,12 @@ pub fn numbering_of(spec: &PipelineSpec, part: &StageDefinition) -> Numbering {
         false => plugin_with_need(part).unwrap_or(0),
     };
     let may_remove = |used: &PluginUse| used.step.index.is_some() || part.sql.is_some();
+    let takes_numbers = needs_order(part) || (is_read && passes_records(part));
+    let lost = |(topic, _): &(String, _)| spec.plan.as_ref().filter(|_| takes_numbers)?.lost_order(topic);
     Numbering {
         numbers,
+        lost_inputs: bits(part.from.iter().map(|input| lost(input).is_some())),
+        lost: part.from.iter().filter_map(lost).max(),
         keeping_plugins: bits(part.plugins[..keeping].iter().map(may_remove)),
         other_topics: bits(ways.iter().map(BTreeSet::is_empty)),
     }
@@ -61,14 +70,14 @@ fn forks(spec: &PipelineSpec, part: &StageDefinition, ways: &[BTreeSet<Goal<'_>>
         || (!own.is_empty() && siblings.flat_map(outputs).any(|topic| !goals(spec, topic).is_disjoint(&own)))
 }
 
-/// True if a part gives new keys to the events that its state makes. They have no offset yet that could be their number.
+/// True if a part gives new keys to the results of its state. The legacy rules see no order in rows and windows.
 pub(super) fn spreads_results(part: &StageDefinition) -> bool {
+    let has_order = |state: &Description| match part.reading.rules.is_legacy() {
+        true => state.writes != Some(Kind::Table) && state.grows_with != Some(Growth::Windows),
+        false => part.sql.is_none(),
+    };
     let mut plugins = part.descriptions().skip_while(|plugin| !plugin.has_state);
-    !passes_records(part)
-        && plugins.next().is_some_and(|state| {
-            state.writes != Some(Kind::Table) && state.grows_with != Some(Growth::Windows)
-        })
-        && plugins.any(Description::changes_keys)
+    !passes_records(part) && plugins.next().is_some_and(has_order) && plugins.any(Description::changes_keys)
 }
 
 /// False if its outputs are results of a state, which have an order of their own.
@@ -92,7 +101,7 @@ fn maps_events(part: &StageDefinition) -> bool {
         && part.query().is_some_and(|query| query.pieces.len() == 1 && !query.is_table)
 }
 
-pub(super) fn needs_order(part: &StageDefinition) -> bool {
+fn needs_order(part: &StageDefinition) -> bool {
     plugin_with_need(part).is_some()
 }
 
@@ -111,6 +120,11 @@ fn ordered_topics(spec: &PipelineSpec) -> impl Iterator<Item = &String> {
 /// True if the records of a topic reach a plugin that needs their order.
 pub(super) fn is_order_needed(spec: &PipelineSpec, topic: &str) -> bool {
     !goals(spec, topic).is_empty()
+}
+
+/// True if the records of a topic reach another pipeline that needs their order.
+pub(super) fn is_ordered_for_others(spec: &PipelineSpec, topic: &str) -> bool {
+    goals(spec, topic).contains(&Goal::OtherPipeline)
 }
 
 /// A place at which the order of records is needed.

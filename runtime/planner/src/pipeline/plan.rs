@@ -19,12 +19,13 @@ mod queries;
 pub mod release_0_3;
 mod rules;
 mod shuffle;
+mod spreading;
 mod uncomputed;
 mod upstream;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millstream_description::{Description, Growth, Kind, Takes};
+use millstream_description::{Description, Growth, Kind, Takes, Waits};
 use millstream_sql::{Columns, Query};
 use serde::{Deserialize, Serialize};
 
@@ -93,6 +94,12 @@ struct Facts {
     /// The outputs whose order of origin another pipeline needs. They need cluster level 5.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     ordered: BTreeSet<String>,
+    /// The inputs whose order other pipelines have changed. They need the current rules.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    unordered: BTreeMap<String, crate::stage::LostOrder>,
+    /// The stages whose plugin would judge records at once, and gets them out of order. They need the current rules.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    reordered: BTreeSet<String>,
     /// By the names of their stages, which have no descriptions.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     queries: BTreeMap<String, PlannedQuery>,
@@ -275,8 +282,12 @@ impl Plan {
     }
 
     pub(super) fn step(&self, part: &str, index: usize) -> Option<Step> {
+        let mut description = self.facts.descriptions.get(part)?.get(index)?.clone();
+        if self.is_reordered(part) && spreading::judges_at_once(&description) {
+            description.waits = Waits::ForOrder;
+        }
         Some(Step {
-            description: self.facts.descriptions.get(part)?.get(index)?.clone(),
+            description,
             deletes: *self.parts.get(part)?.deletes.get(index)?,
             spares_changes: self.parts.get(part)?.spares_changes.contains(&index),
             index: Some(index),
@@ -315,6 +326,15 @@ impl Plan {
 
     pub(super) fn ordered_topics(&self) -> &BTreeSet<String> {
         &self.facts.ordered
+    }
+
+    pub(super) fn lost_order(&self, topic: &str) -> Option<crate::stage::LostOrder> {
+        self.facts.unordered.get(topic).copied()
+    }
+
+    /// True if a stage has to let numbered records wait, although its plugin would judge them at once.
+    pub fn is_reordered(&self, part: &str) -> bool {
+        self.facts.reordered.contains(part)
     }
 
     /// True if a stage continues totals in which release 0.3 has counted rows as events.

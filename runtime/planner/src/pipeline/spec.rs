@@ -85,6 +85,8 @@ pub struct PipelineSpec {
     pub level: u8,
     /// The file's `edition`. From 2 on, `7` and `"7"` are one key everywhere.
     pub edition: u8,
+    /// True if the file has `ties: any`.
+    pub takes_any_tie: bool,
     /// `None` if its stages are split as release 0.3 does it.
     pub plan: Option<Arc<Plan>>,
     pub optimize: Optimize,
@@ -123,6 +125,7 @@ impl PipelineSpec {
             name: name.to_owned(),
             level: 2,
             edition: 1,
+            takes_any_tie: false,
             plan: None,
             optimize,
             checkpoints: Checkpoints::default(),
@@ -317,7 +320,7 @@ fn pipeline(
     let pipeline = name.unwrap_or_default();
     let mut spec = PipelineSpec::empty(file, &pipeline, Optimize::read(None, problems));
     text.clone_into(&mut spec.text);
-    spec.edition = planning::edition(&mut fields, problems);
+    planning::read_meanings(&mut spec, &mut fields, problems);
     spec.topics = entries(fields.take("topics"), "topics", problems, |name, place, node, problems| {
         topics::topic(name, place, node, &mut spec, problems)
     });

@@ -36,11 +36,12 @@ impl Chain {
         let source = match numbers {
             Numbers::Ignored => return,
             Numbers::Kept if other_topics == 0 => return,
+            Numbers::Renewed if spreads() => return self.number_results(input, other_topics),
             // A record that has waited is not the one of its call.
             Numbers::Added | Numbers::Forked if !self.has_timers() && spreads() => Source::HeaderOrOffset,
             _ if self.output(input).last.is_some_and(is_new_without_numbers) => return,
             _ if self.output(input).records().all(|record| number_in(record.body).is_none()) => return,
-            Numbers::Removed => Source::Nothing,
+            Numbers::Removed | Numbers::Renewed => Source::Nothing,
             Numbers::Kept | Numbers::Added | Numbers::Forked => Source::Header,
         };
         self.number(input, source, other_topics);
@@ -48,7 +49,7 @@ impl Chain {
 
     /// Numbers the records that reach a plugin with timers, which may write them in a later call.
     pub(super) fn number_waiting(&mut self, input: &InputBatch) {
-        if self.numbering.adds()
+        if matches!(self.numbering.numbers, Numbers::Added | Numbers::Forked)
             && self.timers_ms.is_none()
             && self.output(input).records().any(|record| number_in(record.body).is_none())
         {
@@ -68,8 +69,7 @@ impl Chain {
         let (mut out, mut number) = (Transformed::default(), Vec::new());
         out.payload.reserve(bytes);
         out.outputs.reserve(input.len());
-        // If two topics have the same hash, each still keeps its order.
-        let partition = format!("{:02x}{:x} ", fnv1a(input.topic.as_bytes()) % 256, input.partition);
+        let partition = origin_of(&input.topic, input.partition);
         let (mut previous, mut place) = (Vec::new(), 0);
         for (index, record) in (0..).zip(output.records()) {
             let origin = &input.records[record.origin as usize];
@@ -93,11 +93,57 @@ impl Chain {
             out.outputs
                 .push(OutputRecord { body, ..output.last.map_or(copy, |last| last.outputs[index as usize]) });
         }
+        self.replace_outputs(input, out);
+    }
+
+    /// Numbers the results of a state in the order in which it has made them. A place begins with the sum of the state's
+    /// offsets, which ascends even across a restart. Timers have no offsets, so the node's clock orders them between two records.
+    fn number_results(&mut self, input: &InputBatch, other_topics: u64) {
+        let Some(state) = self.states.as_ref().and_then(|(_, states)| states.of(input.partition)) else {
+            return;
+        };
+        let is_of_timers = self.timers_ms.is_some();
+        let offsets =
+            state.positions().into_iter().filter(|(topic, _)| is_of_timers || *topic != input.topic);
+        let sum = offsets.map(|(_, offset)| offset.cast_unsigned()).fold(0, u64::saturating_add);
+        let origin = origin_of(state.topic(), input.partition);
+        let mut timer_results = self.timer_results.max(self.timers_ms.unwrap_or(0).cast_unsigned() << 16);
+        let output = self.output(input);
+        let (mut out, mut number, mut counts) =
+            (Transformed::default(), Vec::new(), vec![0_u64; input.len()]);
+        for (index, record) in (0..).zip(output.records()) {
+            let at = record.origin as usize;
+            let (step, count) = match is_of_timers {
+                true => (0, &mut timer_results),
+                false => (input.offset(&input.records[at]).cast_unsigned() * 2 + 1, &mut counts[at]),
+            };
+            *count += 1;
+            number.clear();
+            number.extend(origin.as_bytes());
+            write_hex(sum.saturating_mul(2).saturating_add(step), &mut number);
+            number.push(b'.');
+            write_hex(*count, &mut number);
+            let has_number = other_topics >> record.topic & 1 == 0;
+            let body = Some(put_numbered(&mut out.payload, record.body, has_number.then_some(&number)));
+            let copy = OutputRecord { index, ..OutputRecord::default() };
+            out.outputs
+                .push(OutputRecord { body, ..output.last.map_or(copy, |last| last.outputs[index as usize]) });
+        }
+        self.timer_results = timer_results;
+        self.replace_outputs(input, out);
+    }
+
+    fn replace_outputs(&mut self, input: &InputBatch, out: Transformed) {
         match self.last {
             Some(last) => self.links[last].out = out,
-            None => self.derived = Some(next_input(output.input, &out)),
+            None => self.derived = Some(next_input(self.derived.as_ref().unwrap_or(input), &out)),
         }
     }
+}
+
+/// Includes the blank. If two topics have the same hash, each still keeps its order.
+pub(super) fn origin_of(topic: &str, partition: i32) -> String {
+    format!("{:02x}{partition:x} ", fnv1a(topic.as_bytes()) % 256)
 }
 
 /// Gives the outputs of a plugin the numbers that it has removed.
@@ -124,7 +170,7 @@ fn is_new_without_numbers(out: &Transformed) -> bool {
 }
 
 /// The number is the first header, because those of a shuffle must stay the last ones.
-fn put_numbered(payload: &mut Vec<u8>, body: &[u8], number: Option<&[u8]>) -> Span {
+pub(super) fn put_numbered(payload: &mut Vec<u8>, body: &[u8], number: Option<&[u8]>) -> Span {
     let (key, value, headers) = parsed(body).fields();
     let first = number.map(|number| Header { key: NAME, value: Some(number) });
     if headers.len() == 0 {
@@ -133,12 +179,12 @@ fn put_numbered(payload: &mut Vec<u8>, body: &[u8], number: Option<&[u8]>) -> Sp
     put_body(payload, key, value, first.into_iter().chain(headers.filter(|header| header.key != NAME)))
 }
 
-fn number_in(body: &[u8]) -> Option<&[u8]> {
+pub(super) fn number_in(body: &[u8]) -> Option<&[u8]> {
     parsed(body).fields().2.last_of(NAME)?.value?.chunks(NUMBER_BYTES_MAX).next()
 }
 
 /// Begins with a letter for the number of digits, so that the texts sort as the values do.
-fn write_hex(value: u64, text: &mut Vec<u8>) {
+pub(super) fn write_hex(value: u64, text: &mut Vec<u8>) {
     let digits = (u64::BITS - value.leading_zeros()).div_ceil(4);
     text.push(b"ABCDEFGHIJKLMNOPQ"[digits as usize]);
     text.extend((0..digits).rev().map(|digit| b"0123456789abcdef"[(value >> (4 * digit)) as usize & 15]));

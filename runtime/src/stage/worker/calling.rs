@@ -10,11 +10,12 @@ use tokio::time::{sleep, timeout};
 use super::processor::{BatchProcessor, Halt};
 use crate::batch::{InputBatch, Position};
 use crate::plugin::PluginError;
-use crate::stage::REPARTITION_PREFIX;
+use crate::stage::chain::lost_origins::with_lost_origins;
 use crate::stage::deployment::instances::start_chains;
 use crate::stage::output::repartition::{with_source, without_row_marks};
 use crate::stage::spec::StagePlugin;
 use crate::stage::status::{StageShared, StageState};
+use crate::stage::{REPARTITION_PREFIX, has_bit};
 use crate::state::timers_of;
 
 /// No batch is joined to records that have this size.
@@ -27,11 +28,19 @@ const OUTAGE_WAIT_MIN: Duration = Duration::from_secs(1);
 const OUTAGE_WAIT_MAX: Duration = Duration::from_secs(16);
 
 impl BatchProcessor {
-    /// Removes the headers that are not for plugins.
+    /// Removes the headers that are not for plugins, and marks the records that have lost their origin.
     pub(super) fn for_plugins(&self, input: InputBatch) -> InputBatch {
-        match self.shared.spec.keys.has_state_by_key && !input.topic.starts_with(REPARTITION_PREFIX) {
+        let (keys, from) = (&self.shared.spec.keys, &self.shared.spec.from);
+        let input = match keys.has_state_by_key && !input.topic.starts_with(REPARTITION_PREFIX) {
             true => without_row_marks(input),
             false => with_source(input),
+        };
+        let is_lost = |at: usize| has_bit(keys.numbering.lost_inputs, at);
+        match keys.numbering.lost {
+            Some(lost) if from.iter().position(|topic| *topic == input.topic).is_some_and(is_lost) => {
+                with_lost_origins(input, lost)
+            }
+            _ => input,
         }
     }
 

@@ -82,7 +82,7 @@ pub fn make_plan(
     facts.on_events.retain(|name| anew[name].is_regrouped && !parts[name].is_regrouped);
     forget_unchecked_origins(&mut facts, &parts);
     facts.ordered = super::lost_order::ordered_topics(spec, cluster.others);
-    let plan = Plan {
+    let mut plan = Plan {
         version: VERSION,
         kinds: kinds(spec, &facts, &parts),
         facts,
@@ -90,6 +90,7 @@ pub fn make_plan(
         deployed: None,
         may_narrow: true,
     };
+    super::spreading::note_spreading(spec, &mut plan, cluster);
     check_uncomputed(spec, &plan, &mut problems);
     check_moved_inputs(spec, &plan, cluster, &mut problems);
     check_earlier_drops(spec, &plan, cluster, &mut problems);

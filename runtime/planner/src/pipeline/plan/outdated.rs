@@ -12,6 +12,7 @@ use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use super::facts::{TopicConfig, of_cluster};
 use super::key_columns::{join_keys, lookup_keys};
 use super::planner::decide;
+use super::spreading::reordered_since;
 use super::{PartPlan, Plan};
 use crate::stage::{Deletes, KeyNames, moved_places};
 
@@ -28,6 +29,8 @@ pub type OutdatedStages = BTreeMap<String, BTreeMap<String, Outdated>>;
 /// `all` are the applied pipelines.
 pub fn outdated_stages(mut all: Vec<PipelineSpec>, config_of: TopicConfig<'_>) -> OutdatedStages {
     let mut found = OutdatedStages::new();
+    // The rounds tell the plans of their new writers, so this comes first.
+    let reordered = Vec::from_iter(all.iter().map(|spec| (spec.name.clone(), reordered_since(spec, &all))));
     // In each round, a new kind passes at least one more pipeline.
     for _ in 0..all.len() {
         let mut is_settled = true;
@@ -69,6 +72,13 @@ pub fn outdated_stages(mut all: Vec<PipelineSpec>, config_of: TopicConfig<'_>) -
                            its file again";
             let outdated = Outdated { message: message.to_owned(), stops: true };
             found.entry(spec.name.clone()).or_default().insert(join, outdated);
+        }
+    }
+    for (pipeline, stages) in reordered {
+        for stage in stages {
+            let message = "another pipeline reorders its input now, so the wrong records could pass: apply its file again";
+            let outdated = Outdated { message: message.to_owned(), stops: true };
+            found.entry(pipeline.clone()).or_default().insert(stage, outdated);
         }
     }
     found

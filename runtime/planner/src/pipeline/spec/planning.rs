@@ -82,8 +82,10 @@ pub(super) fn kind_named(word: &str, key: &str, place: Place, problems: &mut Pro
     kind.map(|(_, kind)| kind)
 }
 
-/// Reads the file's `edition`.
-pub(super) fn edition(fields: &mut Fields<'_>, problems: &mut Problems) -> u8 {
+/// Reads the file's `edition` and `ties`.
+pub(super) fn read_meanings(spec: &mut PipelineSpec, fields: &mut Fields<'_>, problems: &mut Problems) {
     let stated = fields.number("edition", 1, EDITION_MAX.into(), problems);
-    stated.and_then(|edition| edition.try_into().ok()).unwrap_or(1)
+    spec.edition = stated.and_then(|edition| edition.try_into().ok()).unwrap_or(1);
+    let takes_any = |word: &str| ["any", "origin"].contains(&word).then_some(word == "any");
+    spec.takes_any_tie = fields.parsed("ties", takes_any, "write origin or any", problems).unwrap_or(false);
 }
