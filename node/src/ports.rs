@@ -52,6 +52,7 @@ impl PortFactory for LocalPorts {
                 )),
                 changelog: request.changelog.clone(),
                 shares_state: request.changelog.is_some(),
+                producer_epoch: millstream_runtime::time::producer_epoch_of(&request),
                 skips: request.skips.clone(),
                 is_strict: request.is_strict,
                 fetch_bytes_max: request.fetch_bytes_max,

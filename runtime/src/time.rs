@@ -10,6 +10,7 @@
 //!
 //! Topics get no hidden records and no headers, and a stage commits nothing for the sake of those behind it.
 
+mod beside;
 mod flow;
 mod lows;
 mod missing_clocks;
@@ -19,10 +20,12 @@ mod tracker;
 
 use std::time::Duration;
 
+pub use beside::producer_epoch_of;
 pub use flow::{Flow, FlowInput, FlowStage, Flows, Reading, Readings, Timing};
 pub use millstream_planner::time::{IDLE, StageTime, TimeField};
 pub use note::TimeNote;
 
+pub(crate) use beside::{Beside, STAGE_EPOCH};
 pub(crate) use note::Basis;
 pub(crate) use origin_clock::OriginClock;
 pub(crate) use tracker::{Now, Tracker, missing_clock};

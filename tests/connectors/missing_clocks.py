@@ -9,7 +9,7 @@ from confluent_kafka import Producer
 
 from captured import Row
 from checks import PATIENCE, chosen_platforms, equal, eventually, not_in_gate, run_tests, until_equal
-from joins import PAST, builtin, kept, produce, values
+from joins import PAST, builtin, kept, values
 from node import Node
 from platforms import Cluster, Workers
 from plugin_files import PluginFiles
@@ -19,6 +19,8 @@ from table_edges import expect_stop
 FAST, SLOW = 0, 4
 # Event time needs far less to follow a record.
 SETTLE_SECONDS = 3
+# A time whose window stays open.
+END = 9000
 
 
 def windows(name: str, partitions: int, **more: str) -> Row:
@@ -31,28 +33,50 @@ def windows(name: str, partitions: int, **more: str) -> Row:
     return {"pipeline": name, "topics": topics, "stages": stages}
 
 
-def send(node: Node, topic: str, key: int, *times: int) -> list[tuple[int, int]]:
-    """Returns the key and the window of each record."""
-    produce(node, topic, [(key, {"at": at, "t": PAST + at}) for at in times])
-    return [(key, at // 1000) for at in times]
+class Sender:
+    """A producer with one key. It remembers the window of each record."""
+
+    def __init__(self, node: Node, topic: str, key: int, settings: Row | None = None) -> None:
+        self.topic, self.key, self.windows = topic, str(key), Counter[int]()
+        self.producer = Producer({"bootstrap.servers": node.bootstrap} | (settings or {}))
+        self.is_transactional = "transactional.id" in (settings or {})
+        if self.is_transactional:
+            self.producer.init_transactions(PATIENCE)
+
+    def send(self, *times: int, **fields: object) -> None:
+        if self.is_transactional:
+            self.producer.begin_transaction()
+        for at in times:
+            self.producer.produce(self.topic, json.dumps({"t": PAST + at} | fields), self.key, timestamp=PAST + at)
+        if self.is_transactional:
+            self.producer.commit_transaction(PATIENCE)
+        equal(0, self.producer.flush(PATIENCE))
+        self.windows.update(at // 1000 for at in times if not fields and at < END)
 
 
-def check_slow_producer(node: Node, pipeline: Row, entry: str) -> None:
-    """One producer is still in the first window when the other has left the fifth. No flush closes the windows."""
-    name = pipeline["pipeline"]
-    node.apply(pipeline)
-    sent = send(node, f"{name}.{entry}", SLOW, 0, 100) + send(node, f"{name}.in", FAST, *range(0, 6000, 500))
-    until_equal(lambda: len(node.records(f"{name}.mid")), len(sent), "all have arrived")
-    time.sleep(SETTLE_SECONDS)
-    sent += send(node, f"{name}.{entry}", SLOW, 200, 1200, 1300)
+def check_totals(node: Node, name: str, *senders: Sender) -> None:
+    """Later records close the windows, and no flush."""
 
     def totals() -> list[tuple[str, int]]:
-        send(node, f"{name}.{entry}", SLOW, 9000)
-        send(node, f"{name}.in", FAST, 9000)
+        for sender in senders:
+            sender.send(END)
         return sorted((key, json.loads(value)["n"]) for key, value in node.records(f"{name}.out"))
 
-    until_equal(totals, sorted((str(key), n) for (key, _), n in Counter(sent).items()), "the windows close")
+    until_equal(totals, sorted((of.key, n) for of in senders for n in of.windows.values()), "the windows close")
     node.run("pipeline", "delete", name)
+
+
+def check_slow_producer(node: Node, pipeline: Row, entry: str, settings: Row | None = None) -> None:
+    """One producer is still in the first window when the other has left the fifth."""
+    name = pipeline["pipeline"]
+    node.apply(pipeline)
+    slow, fast = Sender(node, f"{name}.{entry}", SLOW, settings), Sender(node, f"{name}.in", FAST)
+    slow.send(0, 100)
+    fast.send(*range(0, 6000, 500))
+    until_equal(lambda: len(node.records(f"{name}.mid")), 14, "all have arrived")
+    time.sleep(SETTLE_SECONDS)
+    slow.send(200, 1200, 1300)
+    check_totals(node, name, slow, fast)
 
 
 @not_in_gate
@@ -61,36 +85,93 @@ def test_a_window_waits_for_a_slow_producer_behind_mixed_partitions(node: Node) 
 
 
 @not_in_gate
+def test_a_window_waits_for_a_producer_whose_last_records_were_dropped(node: Node) -> None:
+    pipeline = windows("sieved", 2, time="t", idle="15s")
+    pipeline["stages"]["copy"] |= builtin("jq", program="select(.noise | not)")
+    node.apply(pipeline)
+    slow, fast = Sender(node, "sieved.in", SLOW), Sender(node, "sieved.in", FAST)
+    slow.send(0, 100)
+    for at in range(0, 6000, 1000):
+        slow.send(100, noise=True)
+        fast.send(at, at + 500)
+        time.sleep(1)
+    slow.send(200, 1200)
+    check_totals(node, "sieved", slow, fast)
+
+
+@not_in_gate
+def test_a_window_waits_for_the_first_record_of_a_mixed_partition(node: Node) -> None:
+    node.apply(windows("unborn", 2, time="t", idle="never"))
+    slow, fast = Sender(node, "unborn.in", SLOW), Sender(node, "unborn.in", FAST)
+    fast.send(*range(3000, 6000, 500))
+    time.sleep(SETTLE_SECONDS)
+    slow.send(0, 1200)
+    check_totals(node, "unborn", slow, fast)
+
+
+@not_in_gate
 def test_a_window_waits_for_a_slow_producer_beside_a_stage(node: Node) -> None:
     check_slow_producer(node, windows("beside", 1, idle="15s"), "mid")
 
 
-def check_stop(node: Node, pipeline: Row, **producer_settings: str) -> None:
+@not_in_gate
+def test_a_window_waits_for_a_transactional_producer_beside_a_stage(node: Node) -> None:
+    check_slow_producer(node, windows("till", 1, idle="15s"), "mid", {"transactional.id": "slow-till"})
+
+
+@not_in_gate
+def test_a_window_waits_for_an_idempotent_producer_beside_a_stage_without_transactions(node: Node) -> None:
+    pipeline = windows("idempotent", 1, idle="15s")
+    pipeline["stages"]["copy"]["delivery"] = "at-least-once"
+    check_slow_producer(node, pipeline, "mid", {"enable.idempotence": True})
+
+
+@not_in_gate
+def test_a_window_waits_for_the_other_partitions_of_producers_beside_a_stage(node: Node) -> None:
+    pipeline = windows("waking", 1, idle="15s", by="$key")
+    pipeline["topics"]["waking.mid"] = kept(2)
+    node.apply(pipeline)
+    slow, fast, beside = (Sender(node, f"waking.{of}", key) for of, key in [("mid", SLOW), ("in", SLOW), ("mid", FAST)])
+    beside.send(5000, 5500)
+    fast.send(*range(0, 6000, 500))
+    time.sleep(SETTLE_SECONDS)
+    slow.send(200, 1200)
+    # Both have one key.
+    fast.windows.update(slow.windows)
+    slow.windows.clear()
+    check_totals(node, "waking", slow, fast, beside)
+
+
+@not_in_gate
+def test_no_window_waits_for_the_batches_of_a_stage_without_transactions(node: Node) -> None:
+    pipeline = windows("alone", 1, idle="1h")
+    pipeline["stages"]["copy"]["delivery"] = "at-least-once"
+    pipeline["topics"]["alone.mid"] = kept(2)
+    node.apply(pipeline)
+    fast = Sender(node, "alone.in", FAST)
+    fast.send(*range(0, 6000, 500))
+    check_totals(node, "alone", fast)
+
+
+def check_stop(node: Node, pipeline: Row, settings: Row | None = None) -> None:
     """Closes windows, and then a producer sends its first record, which is late."""
     name = pipeline["pipeline"]
     node.apply(pipeline)
-    send(node, f"{name}.in", FAST, *range(0, 5000, 1000))
+    Sender(node, f"{name}.in", FAST).send(*range(0, 5000, 1000))
     eventually(lambda: values(node, f"{name}.out"), "a window closes")
-    producer = Producer({"bootstrap.servers": node.bootstrap} | producer_settings)
-    if producer_settings:
-        producer.init_transactions(PATIENCE)
-        producer.begin_transaction()
-    producer.produce(f"{name}.mid", "{}", str(SLOW), timestamp=PAST)
-    if producer_settings:
-        producer.commit_transaction(PATIENCE)
-    equal(0, producer.flush(PATIENCE))
+    Sender(node, f"{name}.mid", SLOW, settings).send(0)
     expect_stop(node, f"producers write {name}.mid")
     node.run("pipeline", "delete", name)
 
 
 def test_a_late_record_of_a_transactional_producer_stops_the_stage(node: Node) -> None:
-    check_stop(node, windows("committed", 1), **{"transactional.id": "till"})
+    check_stop(node, windows("committed", 1), {"transactional.id": "till"})
 
 
 def test_a_late_record_beside_a_stage_without_transactions_stops_the_stage(node: Node) -> None:
     pipeline = windows("plain", 1)
     pipeline["stages"]["copy"]["delivery"] = "at-least-once"
-    check_stop(node, pipeline)
+    check_stop(node, pipeline, {"enable.idempotence": True})
 
 
 @not_in_gate
@@ -105,7 +186,13 @@ def test_a_late_record_stops_a_plugin_without_a_description(node: Node) -> None:
 def main() -> None:
     tests = [
         test_a_window_waits_for_a_slow_producer_behind_mixed_partitions,
+        test_a_window_waits_for_a_producer_whose_last_records_were_dropped,
+        test_a_window_waits_for_the_first_record_of_a_mixed_partition,
         test_a_window_waits_for_a_slow_producer_beside_a_stage,
+        test_a_window_waits_for_a_transactional_producer_beside_a_stage,
+        test_a_window_waits_for_an_idempotent_producer_beside_a_stage_without_transactions,
+        test_a_window_waits_for_the_other_partitions_of_producers_beside_a_stage,
+        test_no_window_waits_for_the_batches_of_a_stage_without_transactions,
         test_a_late_record_of_a_transactional_producer_stops_the_stage,
         test_a_late_record_beside_a_stage_without_transactions_stops_the_stage,
         test_a_late_record_stops_a_plugin_without_a_description,

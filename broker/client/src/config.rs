@@ -67,6 +67,8 @@ pub struct PortConfig {
     /// The principal that reads and commits. `writes_as` is the principal that produces.
     pub reads_as: String,
     pub writes_as: String,
+    /// The epoch of its batches outside of transactions, if it is not the one that the cluster assigns.
+    pub producer_epoch: Option<i16>,
     pub group_id: String,
     /// A static member takes its own place again after a crash, and the group does not wait for the old session to
     /// end.
@@ -95,6 +97,7 @@ impl PortConfig {
             client_id: client_id.to_owned(),
             reads_as: ANONYMOUS.to_owned(),
             writes_as: ANONYMOUS.to_owned(),
+            producer_epoch: None,
             group_id: group_id.to_owned(),
             group_instance_id: None,
             is_sole: false,

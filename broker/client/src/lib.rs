@@ -107,7 +107,7 @@ pub use self::topic_admin::{
     ClusterDescription, NewTopic, TopicAdmin, TopicAdminError, TopicConfig, TopicDescription,
 };
 pub use self::topic_client::{AppendFailure, AppendedBatch, TopicClient};
-pub use self::transactional_ids::{producer_ids, transactional_ids};
+pub use self::transactional_ids::transactional_ids;
 pub use self::transport::{Connector, Target, Transport, TransportError};
 pub use self::versions::{OLDEST_KAFKA, VersionError};
 pub use millstream_auth::acl::Operation;

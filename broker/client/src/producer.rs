@@ -28,11 +28,13 @@ pub(crate) struct Producer {
     writer: Writer,
     /// None while it is unknown whether a batch was written. Then the next batch gets a new producer.
     identity: Option<Identity>,
+    /// A producer without transactions may raise its epoch by itself (KIP-360).
+    epoch: Option<i16>,
 }
 
 impl Producer {
-    pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
-        Self { writer: Writer::new(cluster, None), identity: None }
+    pub(crate) fn new(cluster: Arc<Cluster>, epoch: Option<i16>) -> Self {
+        Self { writer: Writer::new(cluster, None), identity: None, epoch }
     }
 
     /// Writes all batches, or fails. After an error, some batches may have been written.
@@ -70,7 +72,7 @@ impl Producer {
         loop {
             let answer = self.writer.cluster.call_any(&request, |response, _| {
                 check(ApiKey::InitProducerId, response.error_code)?;
-                Ok(Identity::new(response.producer_id, response.producer_epoch))
+                Ok(Identity::new(response.producer_id, self.epoch.unwrap_or(response.producer_epoch)))
             });
             match answer.await.map_err(ClientError::from).flatten() {
                 Err(error) if error.is_retriable() && backoff.wait_after(&error).await => {}

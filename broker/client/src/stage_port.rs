@@ -76,7 +76,7 @@ impl ClientPort {
     /// Opens a port that commits without transactions.
     pub fn open(connector: Arc<dyn Connector>, config: PortConfig, tasks: &TaskTracker) -> Self {
         let cluster = Arc::new(Cluster::new(Arc::clone(&connector), &config.client_id, &config.writes_as));
-        let producer = PortProducer::idempotent(&cluster);
+        let producer = PortProducer::idempotent(&cluster, config.producer_epoch);
         Self::start(connector, config, tasks, cluster, producer)
     }
 

@@ -46,7 +46,7 @@ pub(crate) const fn spoken_versions(key: ApiKey) -> Option<RangeInclusive<i16>> 
         ApiKey::DescribeGroups => 0..=5,
         ApiKey::ConsumerGroupDescribe => 0..=1,
         ApiKey::ListGroups => 0..=5,
-        ApiKey::DescribeProducers | ApiKey::ListTransactions => 0..=0,
+        ApiKey::ListTransactions => 0..=0,
         _ => return None,
     })
 }

@@ -62,7 +62,7 @@ pub struct NodeFlows {
     clock: SharedClock,
     parsed: Mutex<ParsedPipelines>,
     outdated: Mutex<outdated::Known>,
-    foreign_writers: Mutex<producers::Known>,
+    producers: Mutex<producers::Known>,
     /// Wakes the stages of this node when a flush is requested.
     flush_requested: Notify,
 }
@@ -90,7 +90,7 @@ impl NodeFlows {
             clock,
             parsed: Mutex::default(),
             outdated: Mutex::default(),
-            foreign_writers: Mutex::default(),
+            producers: Mutex::default(),
             flush_requested: Notify::new(),
         }
     }
@@ -204,8 +204,8 @@ impl Flows for NodeFlows {
         })
     }
 
-    fn with_foreign_transactions<'a>(&'a self, topics: &'a [Arc<str>]) -> BoxFuture<'a, Option<Arc<str>>> {
-        self.with_node_runtime(self.recent_foreign_transactions(topics))
+    fn is_foreign_producer(&self, producer_id: i64) -> BoxFuture<'_, bool> {
+        self.with_node_runtime(self.is_listed_as_foreign(producer_id))
     }
 
     fn fault(&self, flow: &Flow) -> Option<String> {

@@ -35,6 +35,7 @@ impl PortFactory for KafkaPorts {
             let config = PortConfig {
                 group_instance_id: Some(instance_id(&client_id, None, request.task, backend.own_id())),
                 shares_state: request.changelog.is_some(),
+                producer_epoch: millstream_runtime::time::producer_epoch_of(&request),
                 skips: request.skips.clone(),
                 is_strict: request.is_strict,
                 fetch_bytes_max: request.fetch_bytes_max,

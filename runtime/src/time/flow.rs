@@ -92,10 +92,9 @@ pub trait Flows: Send + Sync + 'static {
 
     fn read<'a>(&'a self, flow: &'a Flow) -> BoxFuture<'a, Result<Readings, String>>;
 
-    /// Returns one of these topics that has records of a transactional producer which is no part of a pipeline. None, too, if
-    /// the cluster does not tell.
-    fn with_foreign_transactions<'a>(&'a self, _topics: &'a [Arc<str>]) -> BoxFuture<'a, Option<Arc<str>>> {
-        Box::pin(async { None })
+    /// True if a transactional producer is no stage. False, too, if the cluster does not tell.
+    fn is_foreign_producer(&self, _producer_id: i64) -> BoxFuture<'_, bool> {
+        Box::pin(async { false })
     }
 
     /// Describes a fault of the cluster that may still delay the records of producers. Event time stands still meanwhile.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::IDLE;
 use super::flow::{Flow, FlowInput, Reading, Readings, Timing};
 use super::note::TimeNote;
 
@@ -19,6 +18,8 @@ pub(super) struct MissingClock {
 pub(super) enum Cause {
     /// The time is read after stages have mixed the producers' partitions.
     Mixed,
+    /// Likewise, and the arrivals at the origins don't show who sends: stages drop records, or producers add some.
+    Hidden,
     /// Both a stage and producers write the topic.
     Shared,
 }
@@ -36,7 +37,7 @@ impl Cause {
     /// Returns the cause and the remedy.
     pub(super) fn explain(self, topic: &str) -> String {
         match self {
-            Self::Mixed => format!(
+            Self::Mixed | Self::Hidden => format!(
                 "its time is read from {topic}, in which stages have mixed the producers' partitions: move \"time\" to the \
                  first stage"
             ),
@@ -60,38 +61,45 @@ pub(super) fn missing_clocks(
 ) -> Vec<MissingClock> {
     let expects = evidence == Evidence::Expected;
     let mut found = Vec::new();
-    // For each stage, true if a partition of its outputs can have records of several origins.
-    let mut mixes: Vec<bool> = Vec::new();
+    // For each stage, true if a partition of its outputs can have records of several origins, and true if it hides senders.
+    let (mut mixes, mut hides): (Vec<bool>, Vec<bool>) = Default::default();
     for (at, ((stage, inputs), timing)) in flow.stages.iter().zip(readings).zip(timings).enumerate() {
-        let mut has_mixed_input = false;
+        let (mut has_mixed_input, mut has_hidden_input) = (false, false);
         for (input, (FlowInput { writers, has_source, .. }, partitions)) in
             stage.inputs.iter().zip(inputs).enumerate()
         {
-            let narrows = |writer: usize| readings[writer].iter().any(|of| of.len() > partitions.len());
-            let is_mixed =
-                writers.len() > 1 || writers.iter().any(|of| mixes[*of] || (expects && narrows(*of)));
-            has_mixed_input |= is_mixed;
-            if timing == Some(Timing::Sets) && is_mixed {
-                found.push(MissingClock { stage: at, input, cause: Cause::Mixed });
-            }
+            let own_notes = || notes(std::slice::from_ref(partitions));
             let are_transactional = writers.iter().all(|of| flow.stages[*of].is_transactional);
-            let has_producers = notes(std::slice::from_ref(partitions))
-                .any(|note| (note.plain && are_transactional) || (note.anonymous && flow.awaits_producers()));
-            if timing.is_some() && !writers.is_empty() && (*has_source || has_producers) {
+            let has_producers = own_notes().any(|note| match stage.awaits_producers {
+                true => note.beside.is_some(),
+                false => note.plain && are_transactional,
+            });
+            let is_shared = !writers.is_empty() && (*has_source || has_producers);
+            let narrows = |writer: usize| readings[writer].iter().any(|of| of.len() > partitions.len());
+            let is_mixed = writers.len() > 1
+                || writers.iter().any(|of| mixes[*of] || (expects && narrows(*of)))
+                || (is_shared && flow.awaits_producers());
+            let is_hidden = is_shared || writers.iter().any(|of| hides[*of]);
+            has_mixed_input |= is_mixed;
+            has_hidden_input |= is_hidden;
+            if timing == Some(Timing::Sets) && is_mixed {
+                let is_hidden = is_hidden || own_notes().any(|note| note.misses_times);
+                let cause = if is_hidden { Cause::Hidden } else { Cause::Mixed };
+                found.push(MissingClock { stage: at, input, cause });
+            }
+            // Where the stage sets the times, its lows include those of the producers.
+            if is_shared && timing.is_some_and(|timing| !expects || timing == Timing::Keeps) {
                 found.push(MissingClock { stage: at, input, cause: Cause::Shared });
             }
         }
         let origins = if expects { inputs.iter().flatten().count() } else { notes(inputs).count() };
         let merges = origins > 1 && (inputs.len() > 1 || notes(inputs).any(|note| note.moves));
         mixes.push(merges || has_mixed_input);
+        // A legacy stage does not note its drops, and a plugin with timers writes its records later.
+        let drops = !stage.awaits_producers || notes(inputs).any(|note| note.drops || note.latest.is_some());
+        hides.push(drops || has_hidden_input);
     }
     found
-}
-
-/// Returns the time since which each producer beside a stage has sent a record, unless it is idle. Such a producer is never
-/// known to have ended, so `idle: never` would stop event time for good.
-pub(super) fn shared_since(now_ms: i64, idle: Duration) -> i64 {
-    now_ms - i64::try_from(idle.min(IDLE).as_millis()).expect("the default is short")
 }
 
 /// The indexes of a stage, of its input, and the partition.
@@ -100,7 +108,7 @@ pub(super) type Place = (usize, usize, usize);
 /// Follows when the partitions that only producers write have last got a record.
 #[derive(Default)]
 pub(super) struct Arrivals {
-    /// The end of each partition, and a time of the node before its last record arrived.
+    /// The end of each partition, and a time of the node before its last record arrived: `i64::MIN` if it is empty.
     ends: BTreeMap<Place, (i64, i64)>,
     read_ms: i64,
     were_idle: bool,
@@ -124,7 +132,7 @@ impl Arrivals {
         }
         let is_waking = now_ms < self.waking_until_ms;
         let since = |&(place, end, is_idle): &(Place, i64, bool)| {
-            let known = self.ends.entry(place).or_insert((end, i64::MIN));
+            let known = self.ends.entry(place).or_insert((end, if end == 0 { i64::MIN } else { 0 }));
             if known.0 != end {
                 *known = (end, read_before_ms);
             }

@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::beside::Beside;
 use super::lows::Lows;
 
 /// The times that a partition's clock is made of.
@@ -46,9 +47,15 @@ pub struct TimeNote {
     /// True if the partition has had a batch outside of transactions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) plain: bool,
-    /// True if a stage writes the partition, and it has had a batch without a producer id. No stage writes those.
+    /// Set if a stage writes the partition, and it has had a batch of a producer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) beside: Option<Beside>,
+    /// True if a record has not passed the stage's plugins, so that later stages miss its time.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) anonymous: bool,
+    pub(crate) drops: bool,
+    /// True if the stage has missed the time of such a record, too, because its plugins set the times.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) misses_times: bool,
     /// True if a filter of the stage has had a captured change, so that it takes a tombstone for a part of one.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) captured: bool,

@@ -8,16 +8,14 @@
 //! the cut also waits for everything that the origins had at that moment.
 //!
 //! If a partition has records of producers with different clocks, its own clock is that of the fastest one. There, the cut's time
-//! falls to the partition's [lows](super::lows).
+//! falls to the partition's [lows](super::lows), or to the clock of the producers [beside](super::beside) a stage.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 use std::time::Duration;
 
-use super::flow::{Flow, Flows, Reading, Readings, Timing};
-use super::missing_clocks::{
-    Arrivals, Cause, Evidence, MissingClock, Place, missing_clocks, notes, shared_since,
-};
+use super::beside::{idle_ms, lowest_clock};
+use super::flow::{Flow, Reading, Readings, Timing};
+use super::missing_clocks::{Arrivals, Cause, Evidence, MissingClock, Place, missing_clocks, notes};
 use super::note::Basis;
 use super::{StageTime, retry_time};
 
@@ -56,6 +54,8 @@ pub(crate) struct Tracker {
     /// True if these have grown while all stages upstream were idle: producers write to them, too.
     has_producers: bool,
     arrivals: Arrivals,
+    /// The node's time at the first reading after a start, a gap, a pause or a fault.
+    watched_ms: i64,
     cuts: VecDeque<Cut>,
     /// The time of the last cut that has passed all stages.
     pub(crate) time: Option<i64>,
@@ -77,7 +77,7 @@ struct Cut {
     /// The minimum of the clocks, and what is left of it behind stages that hold records back.
     clocks: i64,
     time: i64,
-    made: Duration,
+    made: Now,
     /// Each origin that was not idle had got a record since this time of the node.
     sent_since_ms: Option<i64>,
     stage: usize,
@@ -163,7 +163,7 @@ impl Tracker {
             self.quiet.clear();
             (self.flow, self.roles) = (flow.clone(), roles);
         }
-        self.note_quiet(readings, now.monotonic);
+        self.note_quiet(readings, now);
         let last = flow.stages.len().saturating_sub(1);
         let is_origin = |&(stage, input, _): &Place| {
             let Role { timing, counts, .. } = self.roles[stage];
@@ -194,16 +194,19 @@ impl Tracker {
         let time = time.max(own.and_then(|(own, stage)| end_of_waits(own, time, stage.wait_ms, idle, now)));
         let sent_since_ms = self.note_arrivals(idle, now);
         if let Some(time) = time.filter(|time| self.cuts.back().is_none_or(|cut| cut.clocks < *time)) {
-            self.add(Cut { clocks: time, time, made: now.monotonic, sent_since_ms, stage: 0, ends: None });
+            self.add(Cut { clocks: time, time, made: now, sent_since_ms, stage: 0, ends: None });
         }
-        self.pass(readings, shared_since(now.wall_ms, idle));
+        self.pass(readings, idle);
         self.held_by = self.holder(slowest, readings, now.monotonic);
     }
 
-    fn note_quiet(&mut self, readings: &Readings, now: Duration) {
+    fn note_quiet(&mut self, readings: &Readings, Now { monotonic: now, wall_ms }: Now) {
         let is_paused = self.flow.stages.iter().any(|stage| stage.is_paused);
         let has_gap = now.saturating_sub(std::mem::replace(&mut self.read_at, now)) > GAP_MAX;
         let before = std::mem::take(&mut self.quiet);
+        if before.is_empty() || is_paused || has_gap {
+            self.watched_ms = wall_ms;
+        }
         for (stage, inputs) in readings.iter().enumerate() {
             for (input, partitions) in inputs.iter().enumerate() {
                 for (partition, reading) in partitions.iter().enumerate() {
@@ -280,8 +283,8 @@ impl Tracker {
     }
 
     /// Moves each cut as far as the stages have come.
-    fn pass(&mut self, readings: &Readings, shared_since_ms: i64) {
-        let Self { flow, roles, cuts, time, .. } = self;
+    fn pass(&mut self, readings: &Readings, idle: Duration) {
+        let Self { flow, roles, cuts, time, watched_ms, .. } = self;
         let missing = match flow.awaits_producers() {
             true => missing_clocks(flow, readings, timings(roles), Evidence::Expected),
             false => Vec::new(),
@@ -302,12 +305,7 @@ impl Tracker {
                     return true;
                 }
                 for MissingClock { input, cause, .. } in missing.iter().filter(|of| of.stage == cut.stage) {
-                    let since_ms = match cause {
-                        Cause::Mixed => cut.sent_since_ms,
-                        Cause::Shared => Some(shared_since_ms),
-                    };
-                    let lows = notes(&inputs[*input..=*input]).filter_map(|note| note.lows.since(since_ms?));
-                    cut.time = lows.fold(cut.time, i64::min);
+                    cut.time = cut.time.min(cut.bound(*cause, &inputs[*input], idle, *watched_ms));
                 }
                 if role.counts && cut.stage + 1 < flow.stages.len() {
                     // Its timers can still write outputs.
@@ -327,7 +325,7 @@ impl Tracker {
         if let Some(stage) = self.flow.stages.iter().find(|stage| stage.is_paused) {
             return Some(format!("stage {}/{}, which is paused", stage.pipeline, stage.name));
         }
-        let waiting = self.cuts.front().filter(|cut| now.saturating_sub(cut.made) >= WAIT_SHOWN);
+        let waiting = self.cuts.front().filter(|cut| now.saturating_sub(cut.made.monotonic) >= WAIT_SHOWN);
         let (stage, input, partition) = waiting.and_then(|cut| cut.waits_for(readings)).or(slowest)?;
         let (reading, stage) = (&readings[stage][input][partition], &self.flow.stages[stage]);
         let name = format!("{}-{partition}", stage.inputs[input].topic);
@@ -339,6 +337,21 @@ impl Tracker {
 }
 
 impl Cut {
+    /// Returns the time that the senders of an input with missing clocks had reached when the cut was made.
+    fn bound(&self, cause: Cause, partitions: &[Reading], idle: Duration, watched_ms: i64) -> i64 {
+        let recent_ms = self.made.wall_ms.saturating_sub(idle_ms(idle));
+        let since_ms = match (cause, self.sent_since_ms) {
+            (Cause::Shared, _) => return lowest_clock(partitions, idle, watched_ms, self.made.wall_ms),
+            (_, Some(i64::MIN)) => return i64::MIN,
+            (Cause::Mixed, None) => return i64::MAX,
+            (Cause::Mixed, Some(since_ms)) => since_ms,
+            (Cause::Hidden, Some(_)) if recent_ms < watched_ms => return i64::MIN,
+            (Cause::Hidden, since_ms) => since_ms.map_or(recent_ms, |since_ms| since_ms.min(recent_ms)),
+        };
+        let lows = partitions.iter().filter_map(|reading| reading.note.as_ref()?.lows.since(since_ms));
+        lows.min().unwrap_or(i64::MAX)
+    }
+
     /// Returns a partition that the cut's stage has not read far enough.
     fn waits_for(&self, readings: &Readings) -> Option<Place> {
         let mut inputs = self.ends.iter().flatten().zip(&readings[self.stage]).enumerate();
@@ -395,14 +408,7 @@ fn roles(flow: &Flow, readings: &Readings) -> Vec<Role> {
 
 /// Returns the cause and the remedy if the event time lacks the clock of some producers. Their records can then be late
 /// although they are in order.
-pub(crate) async fn missing_clock(flows: &dyn Flows, flow: &Flow, readings: &Readings) -> Option<String> {
-    let roles = roles(flow, readings);
-    if let Some(first) = missing_clocks(flow, readings, timings(&roles), Evidence::Seen).first() {
-        return Some(first.cause.explain(&flow.stages[first.stage].inputs[first.input].topic));
-    }
-    // A transactional batch does not show who has written it, but the cluster knows.
-    let counting = flow.stages.iter().zip(&roles).filter(|(_, role)| role.counts && flow.awaits_producers());
-    let written = counting.flat_map(|(stage, _)| &stage.inputs).filter(|input| !input.writers.is_empty());
-    let topics: Vec<_> = written.map(|input| Arc::clone(&input.topic)).collect();
-    Some(Cause::Shared.explain(&flows.with_foreign_transactions(&topics).await?))
+pub(crate) fn missing_clock(flow: &Flow, readings: &Readings) -> Option<String> {
+    let first = *missing_clocks(flow, readings, timings(&roles(flow, readings)), Evidence::Seen).first()?;
+    Some(first.cause.explain(&flow.stages[first.stage].inputs[first.input].topic))
 }

@@ -45,8 +45,8 @@ pub(super) struct Successor {
 }
 
 impl PortProducer {
-    pub(super) fn idempotent(cluster: &Arc<Cluster>) -> Self {
-        Self::Idempotent { producer: Producer::new(Arc::clone(cluster)), successor: None }
+    pub(super) fn idempotent(cluster: &Arc<Cluster>, epoch: Option<i16>) -> Self {
+        Self::Idempotent { producer: Producer::new(Arc::clone(cluster), epoch), successor: None }
     }
 
     /// Prepares the first transaction, unless the cluster does not serve transactions yet.
@@ -77,7 +77,10 @@ impl PortProducer {
             "the cluster does not serve transactions yet: delivering at least once until it does"
         );
         let successor = Successor { producer, next_attempt: Instant::now() + ATTEMPT_INTERVAL };
-        Ok(Self::Idempotent { producer: Producer::new(Arc::clone(cluster)), successor: Some(successor) })
+        Ok(Self::Idempotent {
+            producer: Producer::new(Arc::clone(cluster), None),
+            successor: Some(successor),
+        })
     }
 
     /// Lets the successor take over if all brokers know transactions now. Checks that only once in a while.

@@ -1,61 +1,54 @@
-//! Finds transactional producers that write to a topic beside its stages.
+//! Tells the transactional producers of stages from those of clients, sources and sinks.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use millstream_client::{ClientError, producer_ids, transactional_ids};
+use futures_util::future::join_all;
+use millstream_client::transactional_ids;
 
-use super::{NodeFlows, READ_TIME_MAX};
+use super::NodeFlows;
 use crate::client_ids::TRANSACTIONAL_ID_PREFIX;
-use crate::offsets::partitions_of;
 
-/// A stage asks at each late record, and an answer takes a request to each broker.
-const ANSWER_AGE_MAX: Duration = Duration::from_secs(5);
+/// A stage waits for the answers, so a broker that hangs must not delay it for long.
+const ASK_TIME_MAX: Duration = Duration::from_secs(1);
+/// A producer that no broker has listed is looked up again after this time.
+const UNLISTED_AGE_MAX: Duration = Duration::from_secs(60);
+/// With more producers, all are forgotten.
+const KNOWN_MAX: usize = 100_000;
 
-/// The answer for each list of topics, with its time on the monotonic clock.
-pub(super) type Known = BTreeMap<Vec<Arc<str>>, (Duration, Option<Arc<str>>)>;
+/// By producer id: true if it is no stage, and the time on the monotonic clock until which that holds.
+pub(super) type Known = BTreeMap<i64, (bool, Duration)>;
 
 impl NodeFlows {
-    /// Returns the first of these topics that has records of such a producer. `None`, too, if the cluster does not tell.
-    pub(super) async fn recent_foreign_transactions(&self, topics: &[Arc<str>]) -> Option<Arc<str>> {
+    /// Returns false, too, if the cluster does not tell. Not every service that speaks Kafka's protocol does.
+    pub(super) async fn is_listed_as_foreign(&self, producer_id: i64) -> bool {
         let now = self.clock.monotonic();
-        self.foreign_writers.lock().retain(|_, (at, _)| now < *at + ANSWER_AGE_MAX);
-        if let Some((_, known)) = self.foreign_writers.lock().get(topics) {
-            return known.clone();
-        }
-        // Not every service that speaks Kafka's protocol has these requests, and no stage may fail for that.
-        let found = tokio::time::timeout(READ_TIME_MAX, self.find_foreign_transactions(topics)).await;
-        let found = found.ok().and_then(Result::ok).flatten();
-        self.foreign_writers.lock().insert(topics.to_vec(), (self.clock.monotonic(), found.clone()));
-        found
-    }
-
-    async fn find_foreign_transactions(&self, topics: &[Arc<str>]) -> Result<Option<Arc<str>>, ClientError> {
-        if topics.is_empty() {
-            return Ok(None);
+        let known = self.producers.lock().get(&producer_id).copied();
+        if let Some((is_foreign, _)) = known.filter(|(_, until)| now < *until) {
+            return is_foreign;
         }
         let snapshot = self.documents.snapshot();
         let alive = snapshot.brokers().into_iter().filter(|broker| broker.is_alive);
-        let brokers: Vec<i32> = alive.map(|broker| broker.id.0).collect();
-        let mut foreign = BTreeSet::new();
-        for broker in &brokers {
-            let ids = transactional_ids(&self.cluster, *broker).await?.into_iter();
-            foreign.extend(ids.filter(|(id, _)| !id.starts_with(TRANSACTIONAL_ID_PREFIX)).map(|(_, id)| id));
+        let asked: Vec<_> = alive
+            .map(|of| tokio::time::timeout(ASK_TIME_MAX, transactional_ids(&self.cluster, of.id.0)))
+            .collect();
+        let listed = join_all(asked).await.into_iter().flatten().flatten().flatten();
+        let mut runners = Vec::new();
+        for spec in self.pipelines(&snapshot).iter() {
+            let names =
+                spec.stages.iter().filter(|of| of.runner.is_some()).map(|of| of.stored_name(&spec.name));
+            runners.extend(names.map(|name| format!("{TRANSACTIONAL_ID_PREFIX}{name}/")));
         }
-        if foreign.is_empty() {
-            return Ok(None);
+        let mut known = self.producers.lock();
+        if known.len() > KNOWN_MAX {
+            known.clear();
         }
-        for topic in topics {
-            let partitions: Vec<i32> =
-                partitions_of(&snapshot, [&**topic]).iter().map(|of| of.partition).collect();
-            for broker in &brokers {
-                let ids = producer_ids(&self.cluster, *broker, topic, partitions.clone()).await?;
-                if ids.iter().any(|id| foreign.contains(id)) {
-                    return Ok(Some(Arc::clone(topic)));
-                }
-            }
+        known.insert(producer_id, (false, now + UNLISTED_AGE_MAX));
+        for (name, id) in listed {
+            let is_foreign =
+                !name.starts_with(TRANSACTIONAL_ID_PREFIX) || runners.iter().any(|of| name.starts_with(of));
+            known.insert(id, (is_foreign, Duration::MAX));
         }
-        Ok(None)
+        known[&producer_id].0
     }
 }

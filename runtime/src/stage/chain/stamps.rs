@@ -112,6 +112,11 @@ impl Stamps {
         self.passed.iter().map(|(_, time)| *time)
     }
 
+    /// True if a record of the stage's input has not passed.
+    pub(in crate::stage) fn has_dropped(&self) -> bool {
+        self.passed.chunk_by(|one, next| one.0 == next.0).count() < self.entered.len()
+    }
+
     /// True if a plugin has changed the timestamp of a record.
     pub(in crate::stage) fn are_moved(&self) -> bool {
         self.passed.iter().any(|(origin, time)| self.entered[*origin as usize] != Some(*time))

@@ -69,6 +69,7 @@ impl BatchProcessor {
                 if records > records_max
                     || bytes > JOINED_BYTES_MAX
                     || !is_near
+                    || self.needs_producer(batch)
                     || part.source_topic() != input.source_topic()
                 {
                     break;

@@ -1,6 +1,7 @@
 //! The clocks of a worker's partitions, and the notes that it commits about them.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -12,7 +13,9 @@ use crate::batch::InputBatch;
 use crate::plugin::PluginError;
 use crate::stage::REPARTITION_PREFIX;
 use crate::state::{PartitionState, StateChanges, TimerClock, timers_of};
-use crate::time::{Basis, Flow, FlowInput, OriginClock, TimeNote, Timing, missing_clock};
+use crate::time::{
+    Basis, Beside, Flow, FlowInput, OriginClock, STAGE_EPOCH, TimeNote, Timing, missing_clock,
+};
 
 /// Other pipelines may begin to write an input at any time, so its writers are looked up again after this time.
 const WRITERS_AGE_MS_MAX: u64 = 1000;
@@ -24,12 +27,15 @@ pub(super) struct Clocks {
     /// The inputs that stages write, if this stage provides for producers whose clocks are unknown.
     writers: BTreeMap<Arc<str>, Writers>,
     writers_read_ms: i64,
+    awaits_producers: bool,
+    /// True for each transactional producer that is no stage. It is emptied when the writers are looked up.
+    producers: BTreeMap<i64, bool>,
 }
 
 #[derive(Clone, Copy)]
 struct Writers {
-    are_transactional: bool,
-    has_source: bool,
+    /// True if each batch that they write outside of transactions has the epoch of stages.
+    mark_batches: bool,
 }
 
 #[derive(Default)]
@@ -37,8 +43,9 @@ struct PartitionClock {
     clock: OriginClock,
     /// True if a plugin gives records other timestamps than they come with.
     follows_outputs: bool,
-    /// The end of the last batch that a producer has written beside a stage.
-    foreign_end: i64,
+    /// The offsets of the batches in work that producers have written beside a stage, and the clock of such batches.
+    foreign: Vec<Range<i64>>,
+    foreign_clock: OriginClock,
     /// The next note, without the clock and the timer.
     note: TimeNote,
     committed: TimeNote,
@@ -56,6 +63,20 @@ impl PartitionClock {
             self.note.lows.observe(times(), now_ms);
         }
     }
+
+    /// Moves the clock of the producers beside a stage. If the stage sets the times, the lows stand in for it.
+    fn observe_foreign(&mut self, input: &InputBatch, now_ms: i64) {
+        self.foreign.retain(|batch| batch.end > input.base_offset);
+        if self.foreign.is_empty() {
+            return;
+        }
+        let is_foreign = |offset: i64| self.foreign.iter().any(|batch| batch.contains(&offset));
+        let records = input.records.iter().filter(|record| is_foreign(input.offset(record)));
+        self.foreign_clock.observe(records.map(|record| record.timestamp), now_ms);
+        if let Some(beside) = &mut self.note.beside {
+            beside.clock = self.foreign_clock.time();
+        }
+    }
 }
 
 impl Clocks {
@@ -65,9 +86,11 @@ impl Clocks {
             let clock = OriginClock::restored(note.clock, note.live, now_ms);
             let follows_outputs = note.basis == Basis::Set && !has_field;
             let committed = note.clone();
+            let foreign_clock = OriginClock::restored(note.beside.and_then(|of| of.clock), None, now_ms);
+            let foreign = Vec::new();
             self.partitions.insert(
                 partition,
-                PartitionClock { clock, follows_outputs, foreign_end: 0, note, committed },
+                PartitionClock { clock, follows_outputs, foreign, foreign_clock, note, committed },
             );
         }
     }
@@ -113,14 +136,16 @@ impl BatchProcessor {
         let agrees = of.note.agrees.into_iter().chain(stamps.ticks_agree).min();
         of.note.agrees = agrees.filter(|_| self.shared.spec.time.field.is_none());
         // Records that a plugin drops advance the partition's clock, too.
-        let may_lack_clocks = self.clocks.writers.get(&self.reading.topic).is_some_and(|writers| {
-            of.note.basis == Basis::Set || writers.has_source || input.base_offset < of.foreign_end
-        });
+        let is_written = self.clocks.writers.contains_key(&self.reading.topic);
+        let may_lack_clocks = is_written && of.note.basis == Basis::Set;
         match of.follows_outputs {
             _ if self.shared.spec.keys.ticks != 0 => of.observe(|| stamps.ticks(), may_lack_clocks, now_ms),
             true => of.observe(|| stamps.passed(), may_lack_clocks, now_ms),
             false => of.observe(|| stamps.entered(), may_lack_clocks, now_ms),
         }
+        of.note.drops = of.note.drops || (self.clocks.awaits_producers && stamps.has_dropped());
+        of.note.misses_times |= of.note.drops && of.follows_outputs;
+        of.observe_foreign(input, now_ms);
     }
 
     /// Returns the metadata of a partition's offset: the versions of the plugins, and the note.
@@ -133,20 +158,48 @@ impl BatchProcessor {
         of.committed.after(versions).into()
     }
 
+    /// Asks who has written a transactional batch of the partition that is being read, unless that is known or needless.
+    pub(super) async fn find_producer(&mut self, batch: &RecordBatch<'_>) {
+        let id = batch.producer_id();
+        if self.needs_producer(batch)
+            && let Some(event_time) = &self.shared.event_time
+        {
+            let is_foreign = event_time.flows.is_foreign_producer(id).await;
+            self.clocks.producers.insert(id, is_foreign);
+        }
+    }
+
+    /// True if [`Self::find_producer`] has to ask.
+    pub(super) fn needs_producer(&self, batch: &RecordBatch<'_>) -> bool {
+        batch.is_transactional()
+            && !self.clocks.producers.contains_key(&batch.producer_id())
+            && self.writers_of_shared().is_some()
+    }
+
+    /// Returns the stages that write the partition that is being read, if producers can write it, too.
+    fn writers_of_shared(&self) -> Option<Writers> {
+        let topic = &self.reading.topic;
+        self.clocks.writers.get(topic).copied().filter(|_| !topic.starts_with(REPARTITION_PREFIX))
+    }
+
     /// Notes what a batch of the partition that is being read shows about its producer.
     pub(super) fn note_producer(&mut self, batch: &RecordBatch<'_>) {
-        if batch.is_transactional() || !self.shared.spec.keys.is_planned {
-            return;
-        }
+        let is_foreign = self.writers_of_shared().is_some_and(|writers| match batch.is_transactional() {
+            true => self.clocks.producers.get(&batch.producer_id()) == Some(&true),
+            false => {
+                batch.producer_id() < 0 || (writers.mark_batches && batch.producer_epoch() != STAGE_EPOCH)
+            }
+        });
         let Some(of) = self.clocks.partitions.get_mut(&self.reading) else { return };
-        self.has_all_clocks &= std::mem::replace(&mut of.note.plain, true);
-        let Some(writers) = self.clocks.writers.get(&self.reading.topic) else { return };
-        let is_anonymous = batch.producer_id() < 0;
-        if is_anonymous {
-            self.has_all_clocks &= std::mem::replace(&mut of.note.anonymous, true);
+        if !batch.is_transactional() && self.shared.spec.keys.is_planned {
+            self.has_all_clocks &= std::mem::replace(&mut of.note.plain, true);
         }
-        if is_anonymous || writers.are_transactional {
-            of.foreign_end = of.foreign_end.max(batch.next_offset());
+        if is_foreign {
+            // The batch may have a late record, which is checked before the clock moves.
+            self.has_all_clocks &= of.note.beside.is_some();
+            let (idle, now_ms) = (self.shared.spec.time.idle, self.shared.clock.wall_ms());
+            of.note.beside = Some(Beside::after(of.note.beside, of.foreign_clock.time(), idle, now_ms));
+            of.foreign.push(batch.base_offset()..batch.next_offset());
         }
     }
 
@@ -161,9 +214,12 @@ impl BatchProcessor {
         let stages = flow.filter(Flow::awaits_producers).unwrap_or_default().stages;
         let inputs = stages.last().into_iter().flat_map(|own| &own.inputs);
         let writers_of = |input: &FlowInput| {
-            let are_transactional = input.writers.iter().all(|at| stages[*at].is_transactional);
-            (Arc::clone(&input.topic), Writers { are_transactional, has_source: input.has_source })
+            // Release 0.4 may have written the batches of a legacy stage.
+            let marks = |at: &usize| stages[*at].is_transactional || stages[*at].awaits_producers;
+            (Arc::clone(&input.topic), Writers { mark_batches: input.writers.iter().all(marks) })
         };
+        self.clocks.awaits_producers = !stages.is_empty();
+        self.clocks.producers.clear();
         self.clocks.writers = inputs.filter(|input| !input.writers.is_empty()).map(writers_of).collect();
     }
 
@@ -196,7 +252,7 @@ impl BatchProcessor {
                         .or(reading.note.take());
                 }
             }
-            if let Some(cause) = missing_clock(&*event_time.flows, &flow, &readings).await {
+            if let Some(cause) = missing_clock(&flow, &readings) {
                 let reason = format!(
                     "a record is late, perhaps only because {cause}, and reset the pipeline; or accept late records with \"late\" \
                  in {}",

@@ -295,6 +295,7 @@ impl BatchProcessor {
                 return Ok(self.reject_batch(fetched, batch, position, &error).map(|()| Some(end))?);
             }
         };
+        self.find_producer(batch).await;
         let (later_bytes, later_end) = self.join_later(&mut input, fetched, later);
         self.note_producer(batch);
         let first = position.max(input.base_offset);
