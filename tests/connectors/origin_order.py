@@ -85,7 +85,7 @@ def test_a_tie_whose_order_another_pipeline_has_lost_stops_the_stage(node: Node)
         ("lost-now", builtin("throttle", by="shop", limit=9, per="1h", grace="none"), 9 * SHOPS),
     ]:
         reader = behind_unnumbered(node, name, gate, ORDERS)
-        expect_stop(node, "another pipeline has lost their order")
+        expect_stop(node, "earlier stages have lost their order")
         equal([], ids(node, f"{name}.out"))
         node.apply(reader | {"ties": "any"})
         until_equal(lambda name=name: len(ids(node, f"{name}.out")), count, "any record wins")
@@ -113,8 +113,20 @@ def test_versions_whose_order_another_pipeline_has_lost_stop_a_join(node: Node) 
     reader = pipeline_of("sold", [builtin("join", topics=topics, as_of="price")])
     reader["stages"]["s0"] |= {"from": list(topics.values()), "by": "shop"}
     node.apply(reader)
-    expect_stop(node, "another pipeline has lost their order")
+    expect_stop(node, "earlier stages have lost their order")
     node.run("pipeline", "delete", "sold")
+
+
+@not_in_gate
+def test_a_stage_that_is_added_stops_at_a_tie_among_earlier_records(node: Node) -> None:
+    pipeline = pipeline_of("added", [AWAY], [builtin("dedupe", by="shop", within="1h")])
+    node.apply(pipeline | {"stages": {"s0": pipeline["stages"]["s0"]}})
+    produce(node, "added.in", ORDERS)
+    until_equal(lambda: len(node.records("added.1")), len(ORDERS), "all are spread")
+    node.apply(pipeline)
+    expect_stop(node, "earlier stages have lost their order")
+    equal([], ids(node, "added.out"))
+    node.run("pipeline", "delete", "added")
 
 
 @not_in_gate
@@ -137,6 +149,7 @@ def main() -> None:
         test_the_first_record_wins_without_a_grace_although_timestamps_go_back,
         test_a_gate_that_rejects_stops_before_it_passes_the_wrong_record,
         test_totals_keep_their_order_if_their_stage_gives_them_new_keys,
+        test_a_stage_that_is_added_stops_at_a_tie_among_earlier_records,
     ]
     # Workers run only one pipeline.
     with_two_pipelines = [

@@ -93,7 +93,7 @@ pub struct Numbering {
     pub lost: Option<LostOrder>,
 }
 
-/// The records of a topic whose order other pipelines may have changed.
+/// The records of a topic whose order earlier stages may have changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LostOrder {

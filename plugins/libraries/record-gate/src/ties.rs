@@ -1,6 +1,6 @@
 //! What a gate notes about its waiting records, if the time alone does not give their order.
 //!
-//! A record has *lost its origin* if another pipeline has moved it without a number. Its [order](crate::order_of) then begins
+//! A record has *lost its origin* if a stage has moved it without a number. Its [order](crate::order_of) then begins
 //! with `!`, and holds only within its *lane*.
 
 use std::sync::LazyLock;
@@ -33,8 +33,9 @@ fn lane_of(order: &[u8]) -> Vec<u8> {
 /// Creates the stop at a tie between two lanes.
 pub fn lost_tie(at: i64) -> Error {
     Error::stop(format!(
-        "records with the time {at} differ, and another pipeline has lost their order: apply that pipeline again, so that \
-         it numbers its next records. To let any of the earlier ones win, write `ties: any` at the top of this file"
+        "records with the time {at} differ, and earlier stages have lost their order: if these are in another pipeline, apply \
+         it again, so that it numbers its next records. To let any of the earlier ones win, write `ties: any` at the top of \
+         this file"
     ))
 }
 

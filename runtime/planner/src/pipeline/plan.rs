@@ -94,7 +94,7 @@ struct Facts {
     /// The outputs whose order of origin another pipeline needs. They need cluster level 5.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     ordered: BTreeSet<String>,
-    /// The inputs whose order other pipelines have changed. They need the current rules.
+    /// The topics with records that were reordered without numbers. They need the current rules.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     unordered: BTreeMap<String, crate::stage::LostOrder>,
     /// The stages whose plugin would judge records at once, and gets them out of order. They need the current rules.

@@ -1,4 +1,4 @@
-//! Marks the records that another pipeline has moved without a number, so that a plugin can stop at a tie among them.
+//! Marks the records that a stage has moved without a number, so that a plugin can stop at a tie among them.
 
 use super::next_input;
 use super::numbers::{number_in, origin_of, put_numbered, write_hex};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_description::{Description, Groups, Growth, Waits};
 
-use super::super::order::{is_ordered_for_others, passes_records, readers, spreads_results};
+use super::super::order::{is_order_needed, is_ordered_for_others, passes_records, readers, spreads_results};
 use super::super::spec::{PipelineSpec, Repartition::Writer, StageDefinition};
 use super::super::topics::TopicCatalogue;
 use super::facts::Cluster;
@@ -19,7 +19,7 @@ pub(super) fn judges_at_once(plugin: &Description) -> bool {
         && plugin.delay_ms == 0
 }
 
-/// Notes the parts that have to restore the order of their records, and the inputs in which other pipelines have lost it.
+/// Notes the parts that have to restore the order of their records, and the topics in which records have lost it.
 pub(super) fn note_spreading(written: &PipelineSpec, plan: &mut Plan, cluster: &Cluster<'_>) {
     let Ok(spec) = written.with_plan(plan) else { return };
     // A new plan must end the stop of `reordered_since`, even if the topics of the cluster show that no order is lost.
@@ -39,6 +39,7 @@ pub(super) fn note_spreading(written: &PipelineSpec, plan: &mut Plan, cluster: &
             facts.reordered.insert(part.name.clone());
         }
         facts.unordered.extend(lost);
+        facts.unordered.extend(lost_by_applied(&spec, &ways, cluster));
     }
     let inputs = spec.stages.iter().flat_map(|part| &part.from).map(|(topic, _)| topic);
     for topic in inputs.filter(|topic| is_ordered_for_others(&spec, topic)) {
@@ -47,6 +48,25 @@ pub(super) fn note_spreading(written: &PipelineSpec, plan: &mut Plan, cluster: &
     if spec.takes_any_tie {
         facts.unordered.clear();
     }
+}
+
+/// Returns the topics in which earlier versions of the pipeline have spread records, before a plugin needed their numbers.
+fn lost_by_applied(
+    spec: &PipelineSpec,
+    ways: &Ways<'_>,
+    cluster: &Cluster<'_>,
+) -> BTreeMap<String, LostOrder> {
+    let Some(applied) = cluster.others.iter().find(|other| other.name == spec.name) else {
+        return BTreeMap::new();
+    };
+    let mut before = Foreign::new(applied, cluster.others, Some(cluster.topics));
+    let pipeline = Spreading { spec: applied, topics: Some(cluster.topics) };
+    let own = applied.stages.iter().filter(|part| part.position != Position::View);
+    before.parts.extend(own.map(|part| (pipeline, part)));
+    let mut lost = before.that_splits_groups(ways);
+    let is_noted = |topic: &str| applied.plan.as_ref().is_some_and(|plan| plan.lost_order(topic).is_some());
+    lost.retain(|topic, _| is_noted(topic) || !is_order_needed(applied, topic));
+    lost
 }
 
 /// Returns the parts that judge records at once, although another pipeline has begun to reorder them since their plan.
@@ -218,7 +238,9 @@ impl<'a> Foreign<'a> {
         for (pipeline, part) in
             writers.into_iter().filter(|(_, of)| passes_records(of) || spreads_results(of))
         {
-            let inputs = part.from.iter().filter(|_| passes_records(part));
+            let stage = readers(pipeline.spec, part).find(|of| part.repartitions_for(of)).unwrap_or(part);
+            let versions = stage.descriptions().find_map(|of| of.versions_of.as_ref());
+            let inputs = part.from.iter().filter(|(from, _)| passes_records(part) && Some(from) != versions);
             let mut way = inputs.map(|(from, _)| self.of(from)).fold(Past::default(), Past::merge);
             if part.position != Position::View {
                 way.lost = pipeline.behind(part, topic, way.lost);
