@@ -11,6 +11,9 @@ pub const KEY_HEADER: &str = "__by.key";
 /// The host gives it to a TRUNCATE that has left its partition, so that its offset no longer tells which rows came before it.
 const MOVED_HEADER: &str = "millstream.moved";
 
+/// Marks a tombstone that a new version of its row follows. A plugin that can replace a row of another group skips it.
+pub const REPLACED_HEADER: &str = "millstream.replaced";
+
 /// The host gives it to the records of a topic that has got more partitions: see [`Phase`].
 const PHASE_HEADER: &str = "__by.phase";
 /// An origin has the phase in the bits of its partition from this one on.
@@ -39,6 +42,11 @@ impl Phase {
 
 pub(crate) fn partition_of(origin: &Origin) -> i32 {
     origin.partition & ((1 << PHASE_SHIFT) - 1)
+}
+
+/// True for a tombstone with [`REPLACED_HEADER`].
+pub fn is_replaced(record: &Record<'_>) -> bool {
+    record.value().is_none() && record.header(REPLACED_HEADER).is_some()
 }
 
 /// The meaning of a table's record.

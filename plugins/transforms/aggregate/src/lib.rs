@@ -355,6 +355,9 @@ impl Aggregate {
         if self.made_with.is_used()? {
             return Err(changed("`read: events`"));
         }
+        if table_rows::shuffle::is_replaced(record) {
+            return Ok(());
+        }
         let mut found = record.value().map(|_| vec![None; self.expected.len()]);
         found.iter_mut().try_for_each(|found| self.find(record, found))?;
         let group = found

@@ -4,7 +4,7 @@
 //! one. All records of a row come from one partition, so each group sees them in their order.
 //!
 //! When added partitions move a row, the host keeps that order, but only the row's old partition knows its old group. So the
-//! row leaves a tombstone in all other partitions of the shuffle, and replaces its old version in the one that it goes to.
+//! row leaves a tombstone in all partitions of the shuffle. In the one that it goes to, that is marked as replaced.
 
 use change_fields::envelope::{Envelope, Envelopes};
 use millstream_sdk::description::{Description, GroupField, Groups, Keys, Kind};
@@ -143,6 +143,10 @@ impl Regroup {
             send(record, row, old, false, out)?;
         }
         let Some(group) = new else { return stored.map_or(Ok(()), |_| self.groups.delete(row)) };
+        if !is_known {
+            let marked = out.record(record).header(shuffle::REPLACED_HEADER, "");
+            shuffle::output(record, Some(row), false, marked).key(&group[..]).emit()?;
+        }
         send(record, row, &group, true, out)?;
         let entry = [&group[..], mark.as_bytes()].concat();
         if stored.as_ref() == Some(&entry) { Ok(()) } else { self.groups.put(row, Bytes(entry)) }

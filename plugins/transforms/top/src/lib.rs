@@ -162,6 +162,7 @@ impl Transform for Top {
             )),
             (None, _) => self.add(&record, None, origin),
             (Some(_), None) => self.truncates.add(origin, &mut self.timers),
+            (Some(_), Some(_)) if table_rows::shuffle::is_replaced(&record) => Ok(()),
             (Some(_), Some(key)) => {
                 self.rows.get(key)?.iter().try_for_each(|old| check_same_table(&old.origin, &origin))?;
                 self.delete(key, origin.at)?;
