@@ -16,6 +16,13 @@ use serde::{Deserialize, Serialize};
 /// Phases are told to plugins modulo this number.
 const MARKS_MAX: usize = 500;
 
+/// The records that replace rows in a copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CopiedRows {
+    Captured,
+    All,
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cuts(pub Vec<Cut>);
 
@@ -35,7 +42,7 @@ impl Cut {
         self.ends.get(partition.unsigned_abs() as usize).copied().unwrap_or(0)
     }
 
-    fn partitions_before(&self) -> i32 {
+    pub fn partitions_before(&self) -> i32 {
         i32::try_from(self.ends.len()).unwrap_or(i32::MAX)
     }
 }
@@ -43,11 +50,21 @@ impl Cut {
 impl Cuts {
     /// True if each step from one number of partitions to the other has a cut.
     pub fn lead(&self, from: i32, to: i32) -> bool {
+        self.reach(from) >= to
+    }
+
+    /// Returns the highest number of partitions that they lead to.
+    pub fn reach(&self, from: i32) -> i32 {
         let step = |reached: i32, cut: &Cut| match cut.partitions_before() <= reached {
             true => reached.max(cut.partitions),
             false => reached,
         };
-        self.0.iter().fold(from, step) >= to
+        self.0.iter().fold(from, step)
+    }
+
+    /// False if the topic was empty until all producers knew its partitions.
+    pub fn may_split_keys(&self) -> bool {
+        self.0.last().is_some_and(|last| !last.is_settled || last.ends.iter().any(|end| *end > 0))
     }
 
     pub(crate) fn phase_of(&self, partition: i32, offset: i64) -> usize {

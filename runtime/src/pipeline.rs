@@ -48,7 +48,7 @@ pub use millstream_planner::pipeline::spec::{
 };
 pub use millstream_planner::pipeline::topics::TopicCatalogue;
 pub use millstream_planner::pipeline::yaml::{yaml_error, yaml_options};
-pub use ordered::ordered_rows;
+pub use ordered::{ordered_rows, unordered_inputs_before};
 pub use validate::{Validated, World, validate};
 
 use crate::inline::InlineSpec;

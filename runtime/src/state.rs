@@ -62,7 +62,6 @@ pub use millstream_port::{
     TABLE_SEPARATOR, TopicEnds, changelog_topic,
 };
 pub use pool::{MemoryLease, MemoryPool};
-pub use row_order::CopiedRows;
 pub use stage_states::{StateEntry, StatePartition};
 pub use standby::StateStandby;
 pub use table::{StageTable, TableCopy};

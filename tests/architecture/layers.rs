@@ -82,7 +82,7 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
     // Makes stages, sources, sinks, ingests and views of a file. It loads and tries their plugins.
     (
         "pipeline",
-        "batch clock engine environment grants inline limits loader outputs partitioner plugin runner stage state time",
+        "batch clock engine environment grants growth inline limits loader outputs partitioner plugin runner stage state time",
     ),
     // Runs a plugin without a cluster, for its developer.
     (
@@ -113,14 +113,14 @@ pub(crate) const RUNTIME: &[(&str, &str)] = &[
         "batch clock engine environment grants http limits outputs passwords printable profile schemas state",
     ),
     // Values and timers of transforms. node/pipelines implements what it needs from disk and cluster.
-    ("state", "batch clock limits partitioner time"),
+    ("state", "batch clock growth limits partitioner time"),
     // Parts of a plugin: its code, its grants, and its outputs. None of these modules imports `plugin`.
     ("environment", "grants http profile schemas"),
     ("http", "clock grants limits outputs"),
     ("outputs", "batch limits printable"),
     ("engine", "clock grants limits"),
     ("rejected_rows", "batch"),
-    ("time", "growth"),
+    ("time", "growth partitioner"),
     // Modules that all others may use, and that import none. Some are taken from runtime/planner.
     ("batch", ""),
     ("clock", ""),

@@ -2,6 +2,7 @@
 //! their records.
 
 mod checking;
+mod copies;
 mod faults;
 mod loading;
 mod outdated;
@@ -17,8 +18,9 @@ use millstream_client::{
     offsets_at, retry,
 };
 use millstream_runtime::clock::SharedClock;
-use millstream_runtime::growth::Cuts;
-use millstream_runtime::pipeline::{PipelineSpec, flow_to};
+use millstream_runtime::growth::{CopiedRows, Cuts};
+use millstream_runtime::partitioner::Partitioner;
+use millstream_runtime::pipeline::{PipelineSpec, flow_to, ordered_rows};
 use millstream_runtime::stage::TopicPartition;
 use millstream_runtime::time::{Flow, Flows, Reading, Readings, TimeNote};
 use parking_lot::Mutex;
@@ -214,6 +216,24 @@ impl Flows for NodeFlows {
 
     fn cuts(&self, topic: &str) -> Option<Cuts> {
         cuts_of(&self.documents.snapshot(), topic)
+    }
+
+    fn ordered_rows(&self, pipeline: &str, stage: &str) -> Option<CopiedRows> {
+        let all = self.pipelines(&self.documents.snapshot());
+        let spec = all.iter().find(|spec| spec.name == pipeline)?;
+        ordered_rows(&all, spec, spec.stages.iter().find(|of| of.name == stage)?)
+    }
+
+    fn partitioner_of<'a>(
+        &'a self,
+        group: &'a str,
+        input: &'a str,
+        outputs: &'a [Arc<str>],
+    ) -> BoxFuture<'a, Result<Option<Partitioner>, String>> {
+        self.with_node_runtime(async move {
+            let found = self.find_partitioner(group, input, outputs).await;
+            found.map_err(|error| error.to_port_error().to_string())
+        })
     }
 
     fn reason_to_stop(&self, pipeline: &str, stage: &str) -> Option<String> {

@@ -17,6 +17,7 @@ mod document_log;
 mod documents;
 mod expiry;
 mod files;
+pub(crate) mod growth;
 mod members;
 mod messages;
 mod missing_topics;

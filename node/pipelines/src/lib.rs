@@ -119,6 +119,7 @@ pub use self::flows::NodeFlows;
 pub use self::graph::graph_of;
 pub use self::inputs::{GuardedPorts, InputReport, Inputs, unread_tombstones};
 pub use self::inspect::describe_plugin;
+pub use self::kafka::growth::OrderedTopics;
 pub use self::kafka::{JoinError, Joining, KafkaBackend, pipelines_of_workers};
 pub use self::offsets::{commit_reset, group_client, reset_targets};
 pub use self::pipelines::Pipelines;

@@ -223,7 +223,7 @@ impl Pipelines {
 
     /// Returns a warning for each stage that more partitions of this topic would affect.
     pub fn growth_warnings(&self, topic: &str) -> Vec<String> {
-        growth::warnings(&self.node, topic, None, !self.node.connector.is_external())
+        growth::warnings(&self.node, topic, None)
     }
 
     /// Stores what the readers of a topic need to keep the order of its rows, when it gets this many partitions.
@@ -237,7 +237,7 @@ impl Pipelines {
             let part = watch::first_lagging(
                 &self.node.inputs,
                 &self.node.runtime,
-                &growth::ordered_parts(&self.node, topic, !self.node.connector.is_external()),
+                &growth::ordered_parts(&self.node, topic, true),
             )
             .await?;
             Some(format!(

@@ -290,6 +290,7 @@ impl Review<'_> {
         };
         let reread = Reread {
             topic,
+            starts_at_beginning: is_first,
             starts_late: is_first && starts.iter().any(|start| *start > 0),
             was_deleted: is_first
                 && (checkpoints.iter().any(had_other_topic)

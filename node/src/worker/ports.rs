@@ -8,7 +8,9 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use millstream_client::{ClientPort, Connector, Eviction, PortConfig};
 use millstream_pipelines::backend::{Documents as _, Peers as _, Topics as _};
-use millstream_pipelines::{KafkaBackend, check_shuffle_offsets, client_id_of, grows_with_input};
+use millstream_pipelines::{
+    KafkaBackend, OrderedTopics, check_shuffle_offsets, client_id_of, grows_with_input,
+};
 use millstream_runtime::stage::{
     AnyPort, Commit, CommittedOffset, Delivery, Polled, PortError, PortFactory, PortRequest,
     REPARTITION_PREFIX, SeekTo, StagePort, TopicInfo, TopicPartition,
@@ -41,9 +43,12 @@ impl PortFactory for KafkaPorts {
                 fetch_bytes_max: request.fetch_bytes_max,
                 ..PortConfig::new(&client_id, &request.group, request.from.clone())
             };
+            let ordered = backend.ordered_topics(&request).await?;
             let may_grow =
                 |topic: &&Arc<str>| request.changelog.is_some() && !topic.starts_with(REPARTITION_PREFIX);
-            let may_outgrow_state = request.from.iter().filter(may_grow).map(ToString::to_string).collect();
+            let watched =
+                request.from.iter().filter(may_grow).map(ToString::to_string).chain(ordered.inputs.clone());
+            let watched = BTreeSet::from_iter(watched).into_iter().collect();
             let port = match request.delivery {
                 Delivery::ExactlyOnce => {
                     let id = transactional_id(&request, backend.own_id());
@@ -55,7 +60,7 @@ impl PortFactory for KafkaPorts {
                 }
                 Delivery::AtLeastOnce => ClientPort::open(Arc::clone(connector), config, tasks),
             };
-            Ok(Box::new(KafkaPort { port, backend: Arc::clone(backend), may_outgrow_state }) as AnyPort)
+            Ok(Box::new(KafkaPort { port, backend: Arc::clone(backend), watched, ordered }) as AnyPort)
         })
     }
 }
@@ -86,23 +91,21 @@ async fn evict_dead(backend: Arc<KafkaBackend>, task: PortRequest, eviction: Evi
 pub(super) struct KafkaPort {
     port: ClientPort,
     backend: Arc<KafkaBackend>,
-    /// The inputs of a stage with state to which somebody may add partitions.
-    may_outgrow_state: Vec<String>,
+    /// The inputs whose added partitions the stage must know of.
+    watched: Vec<String>,
+    ordered: OrderedTopics,
 }
 
 impl StagePort for KafkaPort {
-    /// A stage with state must stop before it maps a record that was written after its input has grown. Nobody tells a
-    /// worker of new partitions, so it asks after each fetch.
+    /// A stage with state or with rows must know that its input has grown before it maps a record that was written later.
+    /// Nobody tells a worker of new partitions, so it asks after each fetch.
     fn poll(&self, max_wait: Duration) -> BoxFuture<'_, Result<Polled, PortError>> {
         Box::pin(async move {
             let polled = self.port.poll(max_wait).await?;
-            if !polled.fetched.is_empty() && !self.may_outgrow_state.is_empty() {
-                self.backend
-                    .update_partitions(&self.may_outgrow_state)
-                    .await
-                    .map_err(PortError::Unavailable)?;
+            if !polled.fetched.is_empty() && !self.watched.is_empty() {
+                self.backend.update_partitions(&self.watched).await.map_err(PortError::Unavailable)?;
             }
-            Ok(polled)
+            self.backend.require_order(&self.ordered, !polled.fetched.is_empty()).await.map(|()| polled)
         })
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use millstream_description::{Groups, Keys, Takes};
 
 use super::flow::fills_table;
-use super::ordered::{copied_rows, ordered_rows, shuffles_rows_at};
+use super::ordered::{can_order_for_others, copied_rows, ordered_rows, shuffles_rows_at};
 use crate::partitioner::fnv1a;
 use crate::stage::{Deletes, KeyUse, PieceUse};
 use crate::state::CheckedKeys;
@@ -44,8 +44,9 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
     keys.checked_keys = checked_keys(stage);
     keys.spares_changes = bits(stage.plugins.iter().map(|used| used.step.spares_changes));
     keys.feeds_copy = stage.reading.stated.is_none() && feeds_copy(spec, stage, &mut BTreeSet::new());
-    keys.copied_rows = copied_rows(spec, stage, &mut BTreeSet::new()).filter(|_| keys.is_planned);
-    keys.ordered_rows = ordered_rows(spec, stage);
+    keys.copied_rows = copied_rows(spec, stage).filter(|_| keys.is_planned);
+    keys.ordered_rows = ordered_rows(&[], spec, stage);
+    keys.can_order_for_others = can_order_for_others(spec, stage);
     keys.shuffles_rows_at = shuffles_rows_at(stage);
     keys.deleting_plugins = match stage.reading.is_regrouped {
         true if keys.broadcasts => stage.plugins.len(),

@@ -3,28 +3,68 @@
 use std::collections::BTreeSet;
 
 use millstream_description::{Kind, Takes};
-use millstream_planner::pipeline::order::readers;
+use millstream_planner::pipeline::plan::writes;
 use millstream_planner::pipeline::spec::{PipelineSpec, Repartition, StageDefinition};
 
 use crate::batch::Position;
-use crate::state::CopiedRows;
+use crate::growth::CopiedRows;
 
-/// Returns the records of a part's input whose order it keeps across [cuts](crate::growth).
-pub fn ordered_rows(spec: &PipelineSpec, stage: &StageDefinition) -> Option<CopiedRows> {
-    let plan = spec.plan.as_ref().filter(|plan| !plan.rules_of(stage.name_in_file()).is_legacy())?;
-    // The offsets of a queue pass records that still wait, and the keys of inserts lie in the input's partitions.
-    let can_wait = stage.position == Position::Stream && stage.queue.is_none() && !stage.checks_inserts();
-    if !can_wait || stage.shuffle_input().is_some() {
-        return None;
-    }
-    let has_state = stage.descriptions().any(|plugin| plugin.has_state && plugin.looks_up.is_none());
+/// Returns the records of a part's input whose order it keeps across [cuts](crate::growth). `all` are the pipelines that may
+/// read its outputs, apart from its own.
+pub fn ordered_rows(
+    all: &[PipelineSpec],
+    spec: &PipelineSpec,
+    stage: &StageDefinition,
+) -> Option<CopiedRows> {
+    let plan = spec.plan.as_ref().filter(|_| can_wait(spec, stage))?;
     let writes_table = stage.to.iter().any(|(topic, _)| plan.kind_of(topic) == Some("table"));
-    let copies_table =
-        writes_table && !has_state && stage.piece.is_none() && stage.reading.stated != Some(Kind::Events);
-    match copies_table || shuffles_rows_at(stage).is_some() {
-        true => Some(CopiedRows::All),
-        false => copied_rows(spec, stage, &mut BTreeSet::new()),
+    let copies_table = writes_table
+        && !has_state(stage)
+        && stage.piece.is_none()
+        && stage.reading.stated != Some(Kind::Events);
+    if copies_table {
+        return Some(CopiedRows::All);
     }
+    let others = all.iter().filter(|other| other.name != spec.name);
+    let parts = others.chain([spec]).flat_map(|of| &of.stages).collect();
+    Search { parts, seen: Vec::new(), ends_at_shuffles: true }.rows(stage)
+}
+
+/// Returns the topics whose records these pipelines pass on to a topic, without knowing that their order matters.
+pub fn unordered_inputs_before<'a>(all: &'a [PipelineSpec], topic: &'a str) -> BTreeSet<&'a str> {
+    let (mut unordered, mut seen, mut open) = (BTreeSet::new(), BTreeSet::new(), vec![topic]);
+    while let Some(topic) = open.pop() {
+        for (spec, stage) in all.iter().flat_map(|spec| spec.stages.iter().map(move |stage| (spec, stage))) {
+            if !writes(stage, topic) || has_state(stage) || stage.reading.stated == Some(Kind::Events) {
+                continue;
+            }
+            let inputs = stage.from.iter().map(|(input, _)| input.as_str());
+            open.extend(inputs.clone().filter(|input| seen.insert(*input)));
+            if stage.shuffle_input().is_none() && ordered_rows(&[], spec, stage).is_none() {
+                unordered.extend(inputs);
+            }
+        }
+    }
+    unordered
+}
+
+/// True if a stage keeps the order of rows as soon as a part of another pipeline needs it.
+pub(super) fn can_order_for_others(spec: &PipelineSpec, stage: &StageDefinition) -> bool {
+    can_wait(spec, stage) && !has_state(stage) && stage.runner.is_none() && stage.shuffle_output().is_none()
+}
+
+fn can_wait(spec: &PipelineSpec, stage: &StageDefinition) -> bool {
+    let is_current = spec.plan.as_ref().is_some_and(|plan| !plan.rules_of(stage.name_in_file()).is_legacy());
+    // The offsets of a queue pass records that still wait, and the keys of inserts lie in the input's partitions.
+    is_current
+        && stage.position == Position::Stream
+        && stage.queue.is_none()
+        && !stage.checks_inserts()
+        && stage.shuffle_input().is_none()
+}
+
+fn has_state(stage: &StageDefinition) -> bool {
+    stage.descriptions().any(|plugin| plugin.has_state && plugin.looks_up.is_none())
 }
 
 /// Returns the index of the plugin that writes the rows of a table to a shuffle, with their origins.
@@ -39,22 +79,39 @@ pub(super) fn shuffles_rows_at(stage: &StageDefinition) -> Option<usize> {
 }
 
 /// Returns the records of a part's input that pass no state, and then replace rows in a sink or in a query.
-pub(super) fn copied_rows<'a>(
-    spec: &'a PipelineSpec,
-    part: &'a StageDefinition,
-    seen: &mut BTreeSet<&'a str>,
-) -> Option<CopiedRows> {
-    if let Some(piece) = &part.piece {
-        return piece.reads_table().then_some(CopiedRows::All);
-    }
-    let has_state = part.descriptions().any(|plugin| plugin.has_state && plugin.looks_up.is_none());
-    if has_state || !seen.insert(&part.name) {
-        return None;
-    }
-    match (part.reading.stated, part.runner.and(part.descriptions().next()).map(|sink| sink.takes)) {
-        (Some(Kind::Events), _) => None,
-        (Some(_), Some(_)) | (_, Some(Takes::Rows)) => Some(CopiedRows::All),
-        (_, Some(Takes::MarkedRows)) => Some(CopiedRows::Captured),
-        _ => readers(spec, part).filter_map(|reader| copied_rows(spec, reader, seen)).max(),
+pub(super) fn copied_rows(spec: &PipelineSpec, part: &StageDefinition) -> Option<CopiedRows> {
+    Search { parts: spec.stages.iter().collect(), seen: Vec::new(), ends_at_shuffles: false }.rows(part)
+}
+
+/// Follows the outputs of a part to those that keep rows.
+struct Search<'a> {
+    parts: Vec<&'a StageDefinition>,
+    seen: Vec<&'a StageDefinition>,
+    /// True if the shuffle of a table is one of them.
+    ends_at_shuffles: bool,
+}
+
+impl<'a> Search<'a> {
+    fn rows(&mut self, part: &'a StageDefinition) -> Option<CopiedRows> {
+        if self.ends_at_shuffles && shuffles_rows_at(part).is_some() {
+            return Some(CopiedRows::All);
+        }
+        if let Some(piece) = &part.piece {
+            return piece.reads_table().then_some(CopiedRows::All);
+        }
+        if has_state(part) || self.seen.iter().any(|seen| std::ptr::eq(*seen, part)) {
+            return None;
+        }
+        self.seen.push(part);
+        match (part.reading.stated, part.runner.and(part.descriptions().next()).map(|sink| sink.takes)) {
+            (Some(Kind::Events), _) => None,
+            (Some(_), Some(_)) | (_, Some(Takes::Rows)) => Some(CopiedRows::All),
+            (_, Some(Takes::MarkedRows)) => Some(CopiedRows::Captured),
+            _ => {
+                let mut readers = self.parts.clone();
+                readers.retain(|reader| reader.from.iter().any(|(topic, _)| writes(part, topic)));
+                readers.into_iter().filter_map(|reader| self.rows(reader)).max()
+            }
+        }
     }
 }

@@ -13,10 +13,11 @@ use super::{Deletes, Numbering, PLUGINS_MAX, REPARTITION_PREFIX, RetryPolicy, ha
 use crate::batch::Position;
 use crate::clock::SharedClock;
 use crate::grants::{Grants, RunnerKind};
+use crate::growth::CopiedRows;
 use crate::limits::PluginLimits;
 use crate::partitioner::{Partitioner, fnv1a};
 use crate::plugin::{Capabilities, InstanceConfig, Plugin, StageNames, TracingLog};
-use crate::state::{CopiedRows, InsertCheck, KeyCheck, KeysFrom, Protects, StageTable, StateBackend};
+use crate::state::{InsertCheck, KeyCheck, KeysFrom, Protects, StageTable, StateBackend};
 use crate::time::StageTime;
 use millstream_planner::queue::QueueSpec;
 
@@ -173,6 +174,8 @@ pub struct KeyUse {
     pub copied_rows: Option<CopiedRows>,
     /// The records of its input that it gets in the order of their keys, although partitions were added.
     pub ordered_rows: Option<CopiedRows>,
+    /// True if it does that, too, once a part of another pipeline needs it.
+    pub can_order_for_others: bool,
     /// The plugin that writes the rows of a table to a shuffle.
     pub shuffles_rows_at: Option<usize>,
     pub numbering: Numbering,

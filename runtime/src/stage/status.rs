@@ -24,6 +24,7 @@ use crate::batch::Position;
 use crate::clock::SharedClock;
 use crate::environment::Environment;
 use crate::outputs::cut;
+use crate::partitioner::Partitioner;
 use crate::plugin::{
     Capabilities, CpuAccount, CpuAccounts, InstanceConfig, LineOrigin, PipelinePrefixes, PluginError,
     PluginLog, PluginLogs, PluginMetrics, PluginUsage,
@@ -172,6 +173,8 @@ pub(crate) struct StageShared {
     pub(crate) key_places: Option<Arc<KeyPlaces>>,
     pub(crate) insert_checks: Vec<InsertCheck>,
     pub(crate) row_order: Option<Arc<RowOrder>>,
+    /// By their number of partitions, the partitioner of the outputs whose input has got more. It is locked during a search.
+    pub(super) copy_partitioners: tokio::sync::Mutex<BTreeMap<i32, Option<Partitioner>>>,
     /// True once a plugin that spares captured changes has got one.
     pub(crate) has_captured: Arc<std::sync::atomic::AtomicBool>,
     /// Reads the originals of a narrow shuffle, and has the node's budget.
@@ -240,6 +243,7 @@ impl StageShared {
             key_places: None,
             insert_checks: Vec::new(),
             row_order: None,
+            copy_partitioners: tokio::sync::Mutex::default(),
             has_captured: Arc::default(),
             backend: None,
             status: Mutex::new(status),

@@ -7,6 +7,7 @@ mod clocks;
 mod inserts;
 mod isolate;
 mod on_error;
+mod placing;
 pub(super) mod processor;
 mod rest;
 mod starts;

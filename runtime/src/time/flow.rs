@@ -6,7 +6,8 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 
 use super::note::TimeNote;
-use crate::growth::Cuts;
+use crate::growth::{CopiedRows, Cuts};
+use crate::partitioner::Partitioner;
 
 /// A stage, and all stages upstream of it, in whichever pipeline they are.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -112,9 +113,29 @@ pub trait Flows: Send + Sync + 'static {
         None
     }
 
-    /// True if added partitions have moved keys of a topic. That holds for a build's copy of it, too, which has no cuts.
+    /// Returns the same, but for a build's copy of a topic, which has none, those of the topic itself.
+    fn usual_cuts(&self, topic: &str) -> Option<Cuts> {
+        self.cuts(topic)
+    }
+
+    /// True if added partitions have moved keys of a topic.
     fn has_moved_keys(&self, topic: &str) -> bool {
-        self.cuts(topic).is_some()
+        self.usual_cuts(topic).is_some()
+    }
+
+    /// Returns the records of a stage's input whose order it must keep, for the parts of any pipeline.
+    fn ordered_rows(&self, _pipeline: &str, _stage: &str) -> Option<CopiedRows> {
+        None
+    }
+
+    /// Returns a partitioner that has placed all keys in these outputs of a group, whose input had as many partitions.
+    fn partitioner_of<'a>(
+        &'a self,
+        _group: &'a str,
+        _input: &'a str,
+        _outputs: &'a [Arc<str>],
+    ) -> BoxFuture<'a, Result<Option<Partitioner>, String>> {
+        Box::pin(async { Ok(None) })
     }
 
     /// Returns why the plan of a stage does not fit its input or its state.

@@ -9,6 +9,7 @@ use crate::checkpoints::cut::replay_progress;
 use crate::dead_letters::copy_since;
 use crate::error::TransferError;
 use crate::offsets::partitions_of;
+use crate::proposal::flaws::{LACKS_TOMBSTONES, may_lack_tombstones};
 use crate::stored::checkpoints::Checkpoint;
 use crate::stored::rebuilds::Role;
 
@@ -66,6 +67,11 @@ impl CatchUp<'_> {
                 "its plugins store entries with a lifetime, which have not expired between the old records"
                     .to_owned(),
             );
+        }
+        let mut inputs = layout.stages.iter().flat_map(|stage| &stage.from);
+        let is_read = |topic: &String| start.is_none() && !layout.topics.contains_key(topic);
+        if let Some(topic) = inputs.find(|of| is_read(of) && may_lack_tombstones(&self.driver.node, of)) {
+            return Some(format!("topic {topic} {LACKS_TOMBSTONES}"));
         }
         let lacks_rows =
             |topic: &&String| start.and_then(|of| of.topics.get(*topic)).is_some_and(|of| of.lacks_rows);

@@ -3,13 +3,14 @@
 //! Plugins see the names of topics, so the stages keep the usual ones, and the port translates them.
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use millstream_runtime::growth::Cuts;
+use millstream_runtime::growth::{CopiedRows, Cuts};
+use millstream_runtime::partitioner::Partitioner;
 use millstream_runtime::stage::{
     AnyFactory, AnyPort, Commit, CommittedOffset, FetchedPartition, Polled, PortError, PortFactory,
     PortRequest, SeekTo, SkipReporter, Skipped, StagePort, StoredName, TopicInfo, TopicPartition,
@@ -128,8 +129,24 @@ impl Flows for Controls {
         self.flows.cuts(&self.hide(topic))
     }
 
-    fn has_moved_keys(&self, topic: &str) -> bool {
-        self.flows.has_moved_keys(topic)
+    fn usual_cuts(&self, topic: &str) -> Option<Cuts> {
+        self.flows.cuts(topic)
+    }
+
+    fn ordered_rows(&self, pipeline: &str, stage: &str) -> Option<CopiedRows> {
+        self.flows.ordered_rows(pipeline, stage)
+    }
+
+    /// The switch must find each key in the same partition of both versions.
+    fn partitioner_of<'a>(
+        &'a self,
+        group: &'a str,
+        input: &'a str,
+        outputs: &'a [Arc<str>],
+    ) -> BoxFuture<'a, Result<Option<Partitioner>, String>> {
+        let both =
+            BTreeSet::from_iter(outputs.iter().flat_map(|topic| [Arc::clone(topic), self.hide(topic)]));
+        Box::pin(async move { self.flows.partitioner_of(group, input, &Vec::from_iter(both)).await })
     }
 
     fn given_time(&self, stage: &str) -> Option<i64> {

@@ -167,6 +167,7 @@ impl Review<'_> {
             let is_cleared = rebuilding.cleared.contains(topic);
             let reread = Reread {
                 topic,
+                starts_at_beginning: true,
                 starts_late: starts.values().any(|start| *start > 0),
                 was_deleted: has_results && !is_cleared && old.has_lost(topic, &self.snapshot),
                 has_events: new.part.query.as_ref().is_some_and(|query| query.events.contains(topic)),

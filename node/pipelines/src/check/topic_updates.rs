@@ -62,8 +62,8 @@ impl TopicDifference {
             )),
             Some((_, wanted)) => {
                 let refusal = |why| format!("topic {name:?} can't get {wanted} partitions: {why}");
-                let mut reasons = BTreeSet::from_iter(growth::warnings(node, name, None, true));
-                reasons.extend(growth::warnings(node, name, Some((spec, pipeline)), true));
+                let mut reasons = BTreeSet::from_iter(growth::warnings(node, name, None));
+                reasons.extend(growth::warnings(node, name, Some((spec, pipeline))));
                 problems.extend(reasons.into_iter().map(|why| problem(Severity::Error, refusal(why), None)));
             }
             None => {}

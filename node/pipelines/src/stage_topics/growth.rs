@@ -31,8 +31,6 @@ use crate::stored::{applied_specs, find_spec, has_changelog};
 
 /// The time after a change of the metadata at which changelogs are compared with the inputs of their stages.
 const INTERVAL: Duration = Duration::from_secs(1);
-const REMEDY_WITH_CUT: &str =
-    "to prevent that, raise \"partitions\" in the file, and apply it with --update-topics";
 
 /// Returns an error for each stage whose input has outgrown its state, unless it has `by`. Such a stage is applied, and
 /// stops until it is reset.
@@ -71,12 +69,10 @@ pub(crate) fn grown_input(
 }
 
 /// Returns a warning for each stage that more partitions of this topic would affect, after `file` is applied.
-/// `has_cut` is false if other clients of another cluster add them.
 pub(crate) fn warnings(
     node: &Dependencies,
     topic: &str,
     file: Option<(&PipelineSpec, &Pipeline)>,
-    has_cut: bool,
 ) -> Vec<String> {
     let snapshot = node.snapshot();
     let mut applied = applied_specs(&snapshot);
@@ -90,7 +86,7 @@ pub(crate) fn warnings(
             Some((_, new)) => new.stages.iter().any(|ready| ready.name == stage.name && ready.has_state()),
             None => has_changelog(&snapshot, &spec.name, &stage.name),
         };
-        let can_grow = can_grow(stage, topic) || (has_cut && follows_cuts(spec, stage));
+        let can_grow = can_grow(stage, topic) || follows_cuts(spec, stage);
         has_state && !node.runtime.is_stateless(&spec.name, &stage.name) && !can_grow
     };
     // Views have the partitions of their topic.
@@ -110,7 +106,7 @@ pub(crate) fn warnings(
                 table.name
             ));
         }
-        if queries_rows(spec, stage, &grown, has_cut) {
+        if queries_rows(spec, stage, &grown, true) {
             warnings.push(format!(
                 "stage {pipeline}/{} reads {topic} as a table, and keys move to other partitions, so an older row can \
                  replace a newer one whenever the query lags or is rebuilt; write the rows to a new topic instead",
@@ -123,7 +119,6 @@ pub(crate) fn warnings(
         if reads(stage, &grown) {
             let remedy = match stage.takes_only_inserts(topic) {
                 true => GrownInput::REMEDY_FOR_INSERTS.to_owned(),
-                false if follows_cuts(spec, stage) => REMEDY_WITH_CUT.to_owned(),
                 false if stage.runner.is_some() => GrownInput::remedy_for_sink(pipeline, name),
                 false => GrownInput::remedy_for(pipeline, name, false),
             };
@@ -138,11 +133,11 @@ pub(crate) fn warnings(
             ));
         }
     }
-    warnings.extend(overtaken_rows(&applied, topic, &grown, has_cut).warnings);
+    warnings.extend(overtaken_rows(&applied, topic, &grown, true).warnings);
     warnings
 }
 
-/// Returns the parts that must have no lag when the topic gets more partitions.
+/// Returns the parts that must have no lag when keys of the topic move, with or without a cut.
 pub(crate) fn ordered_parts(node: &Dependencies, topic: &str, has_cut: bool) -> Vec<String> {
     let specs = applied_specs(&node.snapshot());
     let grown = BTreeSet::from([topic]);
@@ -202,7 +197,7 @@ fn follows_inputs(snapshot: &Snapshot, spec: &PipelineSpec, stage: &StageDefinit
 /// True for the shuffle of a table, which finds a moved row without its old state.
 fn follows_cuts(spec: &PipelineSpec, stage: &StageDefinition) -> bool {
     stage.reading.is_regrouped
-        && ordered_rows(spec, stage).is_some()
+        && ordered_rows(&[], spec, stage).is_some()
         && !stage.tables.iter().any(|table| table.is_partitioned)
 }
 
@@ -259,7 +254,7 @@ fn overtaken_rows(
     let parts: Vec<_> = between.chain(sinks()).collect();
     // The order of a shuffle's records is that in which its writer has read them.
     let keeps_order = |(spec, stage): &(&PipelineSpec, &StageDefinition)| {
-        ordered_rows(spec, stage).is_some() || stage.shuffle_input().is_some()
+        ordered_rows(specs, spec, stage).is_some() || stage.shuffle_input().is_some()
     };
     if has_cut && parts.iter().all(keeps_order) {
         return OvertakenRows { warnings: Vec::new(), parts: Vec::new() };
@@ -277,7 +272,7 @@ fn queries_rows(
     topics: &BTreeSet<&str>,
     has_cut: bool,
 ) -> bool {
-    let keeps_order = has_cut && ordered_rows(spec, stage).is_some();
+    let keeps_order = has_cut && ordered_rows(&[], spec, stage).is_some();
     stage.piece.is_some() && stage.reads_rows() && reads(stage, topics) && !keeps_order
 }
 

@@ -1,4 +1,4 @@
-//! The document with the [cuts](millstream_runtime::growth) of a topic. It has the topic's name.
+//! The documents for the [cuts](millstream_runtime::growth) of a topic. They have the topic's name.
 
 use millstream_runtime::growth::Cuts;
 use millstream_runtime::stage::REPARTITION_PREFIX;
@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::backend::Snapshot;
 
 pub(crate) const CUTS: &str = "topic-cuts";
+/// The kind of the document of a topic on another cluster, where other clients add partitions without a cut.
+pub(crate) const FIRST_PARTITIONS: &str = "topic-partitions";
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct CutsDocument {
@@ -30,4 +32,24 @@ pub(crate) fn cuts_of(snapshot: &Snapshot, name: &str) -> Option<Cuts> {
     })?;
     let stored: CutsDocument = serde_json::from_slice(snapshot.document(CUTS, topic.name)?.bytes).ok()?;
     (stored.topic_id == topic.id.to_string()).then_some(stored.cuts)
+}
+
+/// The number of partitions that a topic had when a part began to read its rows in their order.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct FirstPartitions {
+    pub(crate) topic_id: String,
+    pub(crate) partitions: i32,
+}
+
+fn first_partitions(snapshot: &Snapshot, topic: &str) -> Option<i32> {
+    let stored: FirstPartitions =
+        serde_json::from_slice(snapshot.document(FIRST_PARTITIONS, topic)?.bytes).ok()?;
+    (stored.topic_id == snapshot.topic(topic)?.id.to_string()).then_some(stored.partitions)
+}
+
+/// Returns the number of partitions that the cuts of a topic lead to, and the present one, if that is higher.
+pub(crate) fn uncut_growth(snapshot: &Snapshot, topic: &str) -> Option<(i32, i32)> {
+    let (first, now) = (first_partitions(snapshot, topic)?, snapshot.partition_count(topic)?);
+    let reached = cuts_of(snapshot, topic).map_or(first, |cuts| cuts.reach(first));
+    (reached < now).then_some((reached, now))
 }

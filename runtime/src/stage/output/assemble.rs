@@ -51,6 +51,8 @@ pub(crate) struct Assembler {
 pub(in crate::stage) struct Placing {
     /// In a topic with this number of partitions, a record with an unchanged key keeps its partition.
     pub(in crate::stage) stays_with: Option<i32>,
+    /// In a topic with this number, it goes where that partitioner puts it, because the input has got more partitions.
+    pub(in crate::stage) kept: Option<(i32, Partitioner)>,
     pub(in crate::stage) partitioner: Partitioner,
     /// True if a record without a key goes to all partitions.
     pub(in crate::stage) broadcasts: bool,
@@ -232,17 +234,30 @@ impl Assembler {
         let body = parsed(record.body);
         let Open { topic, is_repartitioned, .. } = &self.topics[usize::from(record.topic)];
         let OutputTopic { name, partitions, .. } = topic;
-        let stays =
-            !is_repartitioned && placing.stays_with == Some(*partitions) && !key_changed(input, record, body);
+        let is_kept =
+            |count: i32| count == *partitions && !is_repartitioned && !key_changed(input, record, body);
         let partition = match record.partition.filter(|_| !is_repartitioned) {
             Some(partition) => partition,
-            None if stays => input.partition,
-            None => match body.key() {
-                Some(key) => placing.partitioner.partition(key, *partitions),
-                None => input.partition % partitions,
+            None if placing.stays_with.is_some_and(is_kept) => input.partition,
+            None => match (body.key(), placing.kept.filter(|(count, _)| is_kept(*count))) {
+                (Some(key), Some((_, partitioner))) => partitioner.partition(key, *partitions),
+                (Some(key), None) => placing.partitioner.partition(key, *partitions),
+                (None, _) => input.partition % partitions,
             },
         };
         (name, partition)
+    }
+
+    /// Returns the topic of a record that keeps its key, if that has this number of partitions.
+    pub(in crate::stage) fn copy_of(
+        &self,
+        input: &InputBatch,
+        record: &ChainRecord<'_>,
+        count: i32,
+    ) -> Option<&Arc<str>> {
+        let (open, body) = (&self.topics[usize::from(record.topic)], parsed(record.body));
+        let is_kept = record.partition.is_none() && body.key().is_some() && !key_changed(input, record, body);
+        (is_kept && open.topic.partitions == count && !open.is_repartitioned).then_some(&open.topic.name)
     }
 
     /// Appends a record. The topic must take it.

@@ -23,22 +23,18 @@ use parking_lot::Mutex;
 
 use self::phase::{Phase, Source};
 use crate::batch::UNCOMPRESSED_BYTES_MAX;
-use crate::clock::SharedClock;
-use crate::growth::Cuts;
+use crate::growth::{CopiedRows, Cuts};
 use crate::stage::status::StageShared;
-use crate::state::{CopiedRows, StateBackend};
-use crate::time::Flows;
+use crate::state::StateBackend;
 
 /// The interval at which waiting records are examined again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Clone)]
 struct Reader {
-    flows: Arc<dyn Flows>,
+    shared: Arc<StageShared>,
     backend: StateBackend,
-    clock: SharedClock,
     of: Changelog,
-    rows: CopiedRows,
 }
 
 struct OrderedPorts {
@@ -70,22 +66,22 @@ struct Held {
 
 impl StageShared {
     /// Returns ports that keep the order of rows, if the stage needs that.
-    pub(crate) fn ordered_ports(&self, ports: AnyFactory) -> AnyFactory {
-        let Some(((rows, flows), backend)) =
-            self.spec.keys.ordered_rows.zip(self.cut_source()).zip(self.backend.clone())
-        else {
-            return ports;
-        };
-        Arc::new(OrderedPorts {
-            ports,
-            reader: Reader {
-                flows,
-                backend,
-                clock: Arc::clone(&self.clock),
-                of: self.spec.changelog(),
-                rows,
-            },
-        })
+    pub(crate) fn ordered_ports(self: &Arc<Self>, ports: AnyFactory) -> AnyFactory {
+        let may_order = self.spec.keys.ordered_rows.is_some() || self.spec.keys.can_order_for_others;
+        let Some(backend) = self.backend.clone().filter(|_| may_order) else { return ports };
+        let reader = Reader { shared: Arc::clone(self), backend, of: self.spec.changelog() };
+        Arc::new(OrderedPorts { ports, reader })
+    }
+
+    /// Returns the records that the stage gets in their order now.
+    pub(in crate::stage) fn ordered_rows(&self) -> Option<CopiedRows> {
+        let flows = &self.event_time.as_ref()?.flows;
+        let for_others = || flows.ordered_rows(&self.spec.pipeline, &self.spec.name);
+        self.spec.keys.ordered_rows.or_else(|| self.spec.keys.can_order_for_others.then(for_others)?)
+    }
+
+    fn followed_cuts(&self, topic: &str) -> Option<(Cuts, CopiedRows)> {
+        Some((self.event_time.as_ref()?.flows.cuts(topic)?, self.ordered_rows()?))
     }
 }
 
@@ -101,7 +97,8 @@ impl PortFactory for OrderedPorts {
             reader.of.stage =
                 format!("{}{TABLE_SEPARATOR}{TABLE_SEPARATOR}{}", reader.of.stage, request.task);
             if let Some(chain) = &mut request.chain {
-                chain.follows &= request.from.iter().all(|topic| reader.flows.cuts(topic).is_none());
+                chain.follows &=
+                    request.from.iter().all(|topic| reader.shared.followed_cuts(topic).is_none());
             }
             let follows = request.chain.is_some_and(|chain| chain.follows);
             let port = self.ports.open(request).await?;
@@ -139,8 +136,10 @@ impl OrderedPort {
         topics.extend(self.held.lock().partitions.keys().map(|of| Arc::clone(&of.topic)));
         topics.sort_unstable();
         topics.dedup();
-        let grown: Vec<_> =
-            topics.into_iter().filter_map(|topic| Some((self.reader.flows.cuts(&topic)?, topic))).collect();
+        let grown: Vec<_> = topics
+            .into_iter()
+            .filter_map(|topic| Some((self.reader.shared.followed_cuts(&topic)?, topic)))
+            .collect();
         if grown.is_empty() && self.held.lock().partitions.is_empty() {
             return Ok(polled);
         }
@@ -169,7 +168,7 @@ impl OrderedPort {
     async fn find_limits(
         &self,
         topic: &Arc<str>,
-        cuts: &Cuts,
+        (cuts, rows): &(Cuts, CopiedRows),
         phases: &mut BTreeMap<Arc<str>, Phase>,
         limits: &mut BTreeMap<TopicPartition, i64>,
     ) -> Result<bool, PortError> {
@@ -181,7 +180,7 @@ impl OrderedPort {
         if phase.number != number {
             *phase = Phase::new(cuts, number);
         }
-        let Reader { backend, of, rows, .. } = &self.reader;
+        let Reader { backend, of, shared } = &self.reader;
         let of = Changelog { topic: Arc::clone(topic), ..of.clone() };
         let source = Source { changelogs: Arc::clone(&backend.changelogs), of, rows: *rows };
         let mut has_moved = false;
@@ -194,7 +193,7 @@ impl OrderedPort {
                 return Ok(false);
             }
             let ends = source.changelogs.ends(&source.of, &numbers).await?.offsets;
-            has_moved = phase.advance(&source, cuts, ends, self.reader.clock.monotonic()).await?;
+            has_moved = phase.advance(&source, cuts, ends, shared.clock.monotonic()).await?;
         }
         let held = self.held.lock();
         for (partition, held) in

@@ -7,6 +7,7 @@ use std::time::Duration;
 use millstream_port::FetchedPartition;
 use millstream_record::{RecordBatch, RecordBody};
 
+use super::placing::Copying;
 use super::processor::{BatchProcessor, Halt};
 use super::table_outputs::push_tombstones;
 use super::unit::BatchCounts;
@@ -30,6 +31,7 @@ impl BatchProcessor {
         let KeyUse { is_always_hashed, partitioner, broadcasts, table_outputs, .. } = self.shared.spec.keys;
         let placing = Placing {
             stays_with: (!is_always_hashed).then(|| self.input_partitions(input)),
+            kept: self.kept_partitioner(input)?,
             partitioner,
             broadcasts,
         };
@@ -103,9 +105,12 @@ impl BatchProcessor {
 
     /// A task learns of added partitions after the cut. Until then, it would keep a moved row in the wrong partition.
     fn input_partitions(&self, input: &InputBatch) -> i32 {
-        let cuts = self.shared.cut_source().and_then(|flows| flows.cuts(&input.topic));
-        let after_cuts = cuts.and_then(|cuts| Some(cuts.0.last()?.partitions));
-        self.topology.partitions_behind(input).max(after_cuts.unwrap_or(0))
+        match self.copying {
+            Copying::Stays => self.topology.partitions_behind(input),
+            Copying::StaysWith(count) => count,
+            // No topic has this number.
+            Copying::Hashed(..) => 0,
+        }
     }
 
     /// True if the outputs of a rejected record are those of its tombstone, or the results for other rows of a table.

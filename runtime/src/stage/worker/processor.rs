@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::clocks::Clocks;
+use super::placing::Copying;
 use super::rest::REST_AFTER;
 use super::starts::Started;
 use super::unit::{BatchCounts, Unit, UnitBuilder};
@@ -56,10 +57,12 @@ pub(in crate::stage) struct BatchProcessor {
     /// The last wait for a service, until a batch succeeds.
     pub(super) outage_wait: Duration,
     pub(super) originals: Originals,
+    /// For the outputs of the last batch.
+    pub(super) copying: Copying,
     /// The number of batches that were replaced by their originals.
     pub(super) batches_reread: u64,
     units: mpsc::Sender<Unit>,
-    finish: CancellationToken,
+    pub(super) finish: CancellationToken,
 }
 
 /// The reason why a job is not completed.
@@ -98,6 +101,7 @@ impl BatchProcessor {
         let reading = TopicPartition { topic: Arc::default(), partition: 0 };
         Ok(Self {
             originals: Originals::of(&shared.spec, shared.backend.clone()),
+            copying: Copying::Stays,
             batches_reread: 0,
             shared,
             task,
@@ -302,6 +306,7 @@ impl BatchProcessor {
         if let Some(order) = &self.shared.row_order {
             order.check(&input).await.map_err(|reason| self.input_failure(&reason, first))?;
         }
+        self.copying = self.copying_of(&input, first).await?;
         let input = self.take_inserts(input, position).await?;
         let is_whole = input.is_empty()
             || self.work_parts(fetched, &input, batch.size_in_bytes() + later_bytes, first).await?;

@@ -10,8 +10,8 @@ use millstream_record::{Record, RecordBatch, RecordIter};
 
 use super::versions::{Run, Turn, Versions};
 use crate::batch::UNCOMPRESSED_BYTES_MAX;
-use crate::growth::Cuts;
-use crate::state::{CopiedRows, shown_key};
+use crate::growth::{CopiedRows, Cuts};
+use crate::state::shown_key;
 
 /// The most unprocessed keys of a phase in which keys move. Each takes about 100 bytes.
 const MOVING_KEYS_MAX: usize = 2_000_000;
@@ -137,7 +137,11 @@ impl Phase {
     }
 
     async fn scan(&mut self, source: &Source, cuts: &Cuts, goal: &[i64]) -> Result<bool, PortError> {
-        self.scanned.extend_from_slice(&self.committed[self.scanned.len()..]);
+        // While keys move, a delayed version must meet the newer one that was committed before a restart.
+        let moving = cuts.before(self.number).filter(|cut| !cut.is_settled);
+        for (partition, committed) in (0..).zip(&self.committed).skip(self.scanned.len()) {
+            self.scanned.push(moving.map_or(*committed, |cut| cut.end_of(partition)));
+        }
         let lacking = self.lacking(cuts, goal);
         let reads = lacking.iter().map(|(partition, offsets)| source.read(*partition, offsets.start));
         let parts = try_join_all(reads).await?;

@@ -89,7 +89,10 @@ impl Versions {
             if self.counts.is_empty() {
                 return Turn::Unknown(other.partition);
             }
-            match (self.is_older(key, other, own), other.is_committed(committed)) {
+            let Some(may_be_older) = self.direction(key, other.partition, partition) else {
+                return Turn::Unknown(other.partition);
+            };
+            match (self.is_older(key, other, own, may_be_older), other.is_committed(committed)) {
                 (Some(true), false) => turn = Turn::Later,
                 (Some(false), true) => return Turn::Overtaken(other.partition),
                 (None, false) => return Turn::Unknown(other.partition),
@@ -99,19 +102,30 @@ impl Versions {
         turn
     }
 
-    /// A producer never goes back to fewer partitions. If there may be two producers, the timestamps must agree.
-    fn is_older(&self, key: &[u8], one: &Run, other: &Run) -> Option<bool> {
-        let (from, to) = (one.partition, other.partition);
-        let (may_be_older, may_be_newer) = match (self.moves(key, from, to), self.moves(key, to, from)) {
-            (false, false) => (!self.was_added_after(from, to), !self.was_added_after(to, from)),
+    /// Returns true if a key has moved from one partition to the other, and false for the other way. A producer never goes
+    /// back to fewer partitions. Timestamps don't tell that, because producers may set any.
+    fn direction(&self, key: &[u8], one: i32, other: i32) -> Option<bool> {
+        let (forth, back) = match (self.moves(key, one, other), self.moves(key, other, one)) {
+            (false, false) => (self.was_added_after(other, one), self.was_added_after(one, other)),
+            // A producer that asks for the number of partitions gets the last one.
+            (true, true) => (self.ends_in(key, other), self.ends_in(key, one)),
             known => known,
         };
-        if may_be_older != may_be_newer && one.producer.is_some() && one.producer == other.producer {
-            return Some(may_be_older);
-        }
-        let is_older = may_be_older && one.times.1 <= other.times.0;
-        let is_newer = may_be_newer && other.times.1 <= one.times.0;
-        (is_older != is_newer).then_some(is_older)
+        (forth != back).then_some(forth)
+    }
+
+    /// If there may be two producers or two directions, the timestamps must agree.
+    fn is_older(&self, key: &[u8], one: &Run, other: &Run, may_be_older: bool) -> Option<bool> {
+        let (old, new) = if may_be_older { (one, other) } else { (other, one) };
+        let has_one_producer = one.producer.is_some() && one.producer == other.producer;
+        let is_certain = has_one_producer && !self.moves(key, new.partition, old.partition);
+        (is_certain || old.times.1 <= new.times.0).then_some(may_be_older)
+    }
+
+    fn ends_in(&self, key: &[u8], partition: i32) -> bool {
+        let is_there =
+            |count: &i32| self.partitioners.iter().any(|each| each.partition(key, *count) == partition);
+        self.counts.last().is_some_and(is_there)
     }
 
     /// True if a known partitioner moves a key like this when the number of partitions rises.
@@ -145,10 +159,10 @@ mod tests {
         let unknown = [Turn::Unknown(2), Turn::Unknown(0)];
         assert_eq!(turns(&[2, 3], [1, 1], None, 0), [Turn::Now, Turn::Later]);
         assert_eq!(turns(&[2, 3], [1, 1], None, 1), [Turn::Now, Turn::Now]);
-        assert_eq!(turns(&[3, 4], [2, 1], None, 1), [Turn::Later, Turn::Overtaken(0)]);
         assert_eq!(turns(&[2, 3], [2, 1], Some(7), 0), [Turn::Now, Turn::Later]);
         assert_eq!(turns(&[2, 3], [2, 1], None, 0), unknown);
-        assert_eq!(turns(&[3, 4], [2, 1], None, 0), [Turn::Later, Turn::Now]);
+        assert_eq!(turns(&[3, 4], [2, 1], None, 0), unknown);
+        assert_eq!(turns(&[3, 4], [2, 1], None, 1), unknown);
         assert_eq!(turns(&[3, 4], [1, 1], Some(7), 0), unknown);
         assert_eq!(turns(&[], [1, 2], None, 1), unknown);
     }
