@@ -30,6 +30,8 @@ use crate::own_plugins::{REGROUP, REKEY};
 use crate::stage::{KEY_HEADER, SOURCE_HEADER, repartition_topic};
 use crate::time::StageTime;
 
+/// The `state` of a join that keeps the header `__by.written`, and gives its results that key.
+const STATE_WITH_WRITTEN_KEYS: &str = "join";
 /// Stands for the record's own key in the place of a field.
 const OWN_KEY: &str = "$key";
 /// Ends the name of the first stage, and the group of the second.
@@ -228,8 +230,11 @@ impl Splitter<'_> {
     /// have one form already.
     fn joins_plain_keys(&self, stage: &StageDefinition) -> bool {
         let has_own_keys = stage.from.iter().any(|(topic, _)| stage.listed_key(topic).is_none());
-        stage.descriptions().any(|plugin| plugin.joins)
-            && (self.edition > 1 || (has_own_keys && !stage.reading.rules.is_legacy()))
+        let is_current = !stage.reading.rules.is_legacy();
+        // Any other join of the first edition may parse its keys, or write them as they come.
+        let restores_keys = |join: &Description| join.state.as_deref() == Some(STATE_WITH_WRITTEN_KEYS);
+        let mut joins = stage.descriptions().filter(|plugin| plugin.joins);
+        joins.any(|join| self.edition > 1 || (has_own_keys && is_current && restores_keys(join)))
     }
 
     /// Adds the settings with which a writer gives keys the forms that the plugin behind it needs.
