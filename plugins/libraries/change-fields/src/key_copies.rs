@@ -22,6 +22,11 @@ impl KeyCopies {
         self.found = None;
     }
 
+    /// True if the key of the current record has a value of the field.
+    pub fn has_copy(&self) -> bool {
+        self.found.is_some()
+    }
+
     /// Takes the JSON of the field before it is masked.
     pub fn note(&mut self, key: &str, path: &str, json: &str) {
         let text = json_text(json).ok().flatten().unwrap_or(json.into());

@@ -117,8 +117,14 @@ impl Transform for Mask {
                  be told apart. Use builtin:pseudonymize, which also replaces it in the key"
             )));
         }
-        if let Some(object) = &mut object {
-            self.change(&record, key.as_deref(), object)?;
+        if let Some(object) = &mut object
+            && let Err(error) = self.change(&record, key.as_deref(), object)
+        {
+            // The tombstone of a rejected row has its key, too.
+            for (field, .., copies) in self.fields.iter_mut().filter(|(.., copies)| copies.has_copy()) {
+                copies.must_remove(&record, &field.path, Some(object), "remove or keep")?;
+            }
+            return Err(error);
         }
         let mut removes_key = self.record_key == Some(RecordKey::Remove);
         for (field, .., copies) in self.fields.iter_mut().filter(|_| key.is_some()) {
@@ -143,9 +149,9 @@ impl Mask {
     /// Masks all fields, and looks for their values in `key`.
     fn change(&mut self, record: &Record<'_>, key: Option<&str>, object: &mut JsonObject<'_>) -> Result<()> {
         let is_change = has_inner_row(object);
+        self.fields.iter_mut().for_each(|(.., copies)| copies.clear());
         self.fields.iter().try_for_each(|(field, ..)| field.check_reach(record, object, is_change))?;
         for (field, change, expected, copies) in &mut self.fields {
-            copies.clear();
             let mut is_found = false;
             let changed = object.change_path(&field.path, |object, name| {
                 is_found = true;

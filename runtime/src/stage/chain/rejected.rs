@@ -91,6 +91,11 @@ impl Link {
         self.marks_rejected_rows && record.key().is_some() && !is_new() && !self.deleter.has_changed_keys
     }
 
+    /// True if only the plugin knows the key that a row has behind it. A view may hide keys from its readers.
+    fn decides_keys(&self) -> bool {
+        self.description.keys == Keys::Converted || self.is_in_view || self.deleter.has_changed_keys
+    }
+
     /// Maps records, but passes the tombstones of rejected rows on by itself: a plugin that maps rows may not expect any.
     pub(super) async fn call_without_rejected_rows(
         &mut self,
@@ -100,7 +105,7 @@ impl Link {
         clock: &SharedClock,
     ) -> Result<(), PluginError> {
         let maps_rows = self.marks_rejected_rows || self.deleter.follows_table();
-        if !maps_rows || self.description.keys == Keys::Converted || !may_have_rejected_rows(input) {
+        if !maps_rows || self.decides_keys() || !may_have_rejected_rows(input) {
             return self.call(input, has_one_origin, topics, clock).await;
         }
         let (marks, outputs): (Vec<_>, Vec<_>) = (0..input.count())
@@ -133,8 +138,7 @@ impl Link {
         rows.dedup();
         self.out.outputs.retain(|output| rows.binary_search(&output.index).is_err());
         let mut marks = tombstones(input, &rows);
-        // Only the plugin knows the key that the row has behind it.
-        if self.description.keys == Keys::Converted {
+        if self.decides_keys() {
             let of_rows = std::mem::take(&mut self.out);
             let called = self.call(&marks, false, topics, clock).await;
             let converted = std::mem::replace(&mut self.out, of_rows);
