@@ -99,13 +99,16 @@ def test_the_first_edition_keeps_the_order_of_listed_fields(node):
         "copy": {"from": "@totals"},
         "timed": by_time("later", "totals", (back, "$key")),
         "lookup": builtin("enrich", table="b") | {"from": "@later", "by": back, "tables": {"b": "@totals"}},
+        "turned": {"from": "@later", "by": back},
+        "timed_later": by_time("turned", "totals"),
+        "lookup_later": builtin("enrich", table="b") | {"from": "@turned", "tables": {"b": "@totals"}},
     }
     apply(node, "back", stages, {"@later": EVENTS})
     trips = [{"from": "a", "to": "b", "total": 1}, {"from": "b", "to": "a", "total": 2}]
     for topic in ("back.in", "back.later"):
         send(node, topic, enumerate(trips))
         node.run("pipeline", "flush", "back")
-    for name in ("foreign", "timed", "lookup"):
+    for name in ("foreign", "timed", "lookup", "timed_later", "lookup_later"):
         found = [(row.get("a", row)["total"], row["b"]["total"]) for row in rows(node, f"back.{name}").values()]
         equal([(1, 2), (2, 1)], sorted(found))
 

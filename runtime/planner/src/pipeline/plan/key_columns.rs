@@ -79,7 +79,7 @@ pub(super) fn join_keys(
             true => before?.topics.get(topic).cloned(),
             false => pipelines.key_of(topic, 0),
         };
-        let Some(key) = JoinKey::of(part, facts, of_topic) else { continue };
+        let Some(key) = JoinKey::of(part, spec, facts, of_topic) else { continue };
         for (topic, place) in &part.from {
             let both = key.topics.get(topic).zip(key.common.as_ref());
             if let Some((own, common)) = both.filter(|(own, common)| !own.can_match(common)) {
@@ -119,7 +119,7 @@ pub(super) fn lookup_keys(
         let (at, name) = plugins.find_map(|(at, plugin)| Some((at, plugin.looks_up.as_ref()?)))?;
         let topic = &part.tables.iter().find(|table| table.name == *name)?.topic;
         let names = |key: Option<KeyColumns>| {
-            key.filter(|key| key.form == Form::Array && key.names.len() > 1)
+            key.filter(|key| key.form == Form::Array && key.names.len() > 1 && !key.is_listed_in(spec))
                 .map(|key| key.names)
                 .unwrap_or_default()
         };
@@ -129,12 +129,7 @@ pub(super) fn lookup_keys(
             Some(before) => before.table.clone(),
             None => names(pipelines.key_of(topic, 0)),
         };
-        // In the first edition, the order of a `by` is its meaning.
-        let record = if spec.edition == 1 && part.reading.changes_keys {
-            Vec::new()
-        } else {
-            names(pipelines.key_behind(&Writer { part: part.clone(), spec, facts }, at, 0))
-        };
+        let record = names(pipelines.key_behind(&Writer { part: part.clone(), spec, facts }, at, 0));
         Some((part.name.clone(), KeyNames { record, table }))
             .filter(|(_, names)| *names != KeyNames::default())
     };
@@ -164,6 +159,7 @@ impl JoinKey {
     /// Returns `None` for a part that is not a join.
     fn of(
         part: &StageDefinition,
+        spec: &PipelineSpec,
         facts: &Facts,
         of_topic: impl Fn(&String) -> Option<KeyColumns>,
     ) -> Option<Self> {
@@ -180,10 +176,8 @@ impl JoinKey {
             _ if joins_by_time(&plugins[at]) => {
                 Self::with_common(part, |topic| match part.listed_key(topic) {
                     Some(fields) => KeyColumns::new(fields, Form::Listed),
-                    None => of_topic(topic).map(|key| match (key.form, key.names.len(), key.has_scalars) {
-                        // The `by` of an earlier stage has made it of a field, too.
-                        (Form::Array, 1, false) => KeyColumns { form: Form::Listed, ..key },
-                        _ => key,
+                    None => of_topic(topic).map(|key| {
+                        if key.is_listed_in(spec) { KeyColumns { form: Form::Listed, ..key } } else { key }
                     }),
                 })
             }
@@ -227,6 +221,11 @@ impl KeyColumns {
     /// Returns the key as a shuffle of this pipeline writes it.
     fn shuffled_in(self, spec: &PipelineSpec) -> Self {
         Self { lacks_quotes: spec.edition > 1 && self.names.len() > 1, ..self }
+    }
+
+    /// True if the `by` of a stage has made the key, and its order is its meaning, as in the first edition.
+    fn is_listed_in(&self, spec: &PipelineSpec) -> bool {
+        self.form == Form::Array && !self.has_scalars && (spec.edition == 1 || self.names.len() == 1)
     }
 
     fn is_one_field(&self) -> bool {
@@ -338,13 +337,13 @@ impl<'a> Pipelines<'a> {
                 Some(KeyColumns { has_scalars: true, ..key })
             }
             Groups::Tables { everywhere: None } => {
-                Some(JoinKey::of(part, facts, of_input)?.common?.shuffled_in(spec))
+                Some(JoinKey::of(part, spec, facts, of_input)?.common?.shuffled_in(spec))
             }
             Groups::Tables { everywhere: Some(referenced) } => {
                 of_input(&part.from.iter().find(|(input, _)| input != referenced)?.0)
             }
             Groups::Key if plugin.joins => {
-                let JoinKey { common, knows_all, .. } = JoinKey::of(part, facts, of_input)?;
+                let JoinKey { common, knows_all, .. } = JoinKey::of(part, spec, facts, of_input)?;
                 // A record without a partner may keep the key that its producer has written.
                 let common = common.filter(|common| knows_all || common.names.len() > 1)?;
                 Some(KeyColumns { form: common.form.max(Form::Array), ..common }.shuffled_in(spec))
