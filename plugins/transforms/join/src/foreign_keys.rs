@@ -80,7 +80,8 @@ impl ForeignKeys {
             return Ok(());
         };
         let places = places_of_namesakes(&foreign, &referenced);
-        if places.into_iter().eq(0..referenced.len()) {
+        // Beside keys of one column, an array is only an odd value, which finds no row.
+        if referenced.len() == 1 || places.into_iter().eq(0..referenced.len()) {
             return self.columns.put(FITS, Vec::new());
         }
         Err(Error::stop(format!(
