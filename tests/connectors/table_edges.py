@@ -365,6 +365,7 @@ def test_no_reader_gets_a_count_that_was_not_computed(node: Node, _: Postgres) -
         file({"s": joined | {"plugins": [join, jq("select(.b.count > 1)")]}}),
         file({"s": tables | {"plugins": [look_up, jq(".row.count > 1")]}}),
         file({"s": jq("del(.count) | [.[]]")}),
+        file({"s": jq("{path, status} | to_entries")}),
         file(copy) | {"stages": file(copy)["stages"] | {"q": {"sql": 'SELECT path FROM "u.mid"', "to": "u.out"}}},
         query('SELECT * FROM "u.mid"'),
         query('SELECT path, count(*) AS count FROM "u.mid" GROUP BY path'),

@@ -27,14 +27,13 @@ impl Lack {
         Self { field: field.to_owned(), others: Vec::new() }
     }
 
-    /// True if a program goes through all fields of an object, as `.[]` does. One that names the field may leave it out.
+    /// True if a program begins by going through all fields, as `.[]` does. Later steps may get another object, and a
+    /// program that names the field may leave it out.
     fn is_reached_in(&self, text: &str) -> bool {
-        let ends_path = |letter| is_word(letter) || "])\"?./".contains(letter);
-        let of_input = |step| text.match_indices(step).any(|(at, _)| !text[..at].ends_with(ends_path));
-        let calls = |name| words(text, name).next().is_some();
-        let reaches_all = [".[]", ".. ", "..|"].into_iter().any(of_input)
-            || ["to_entries", "with_entries", "map_values"].into_iter().any(calls);
-        reaches_all && self.others.is_empty() && !calls(&self.field)
+        let start = text.trim_start_matches(|letter: char| letter.is_whitespace() || "[(".contains(letter));
+        let steps = [".[]", ".. ", "..|", "to_entries", "with_entries", "map_values"];
+        let reaches_all = steps.into_iter().any(|step| start.starts_with(step));
+        reaches_all && self.others.is_empty() && words(text, &self.field).next().is_none()
     }
 
     /// True if a program or a template has a path to the field, or takes it out of an object, as `{count}` does.
