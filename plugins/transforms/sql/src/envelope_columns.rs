@@ -30,11 +30,12 @@ impl EnvelopeColumns {
     }
 }
 
-/// Returns an object with the fields of a change's row and of its envelope. Of two equal names, the later one counts.
+/// Returns an object with the fields of a change's row and of its envelope. Of two equal names, the later one counts,
+/// so a row's own `source` wins.
 pub(crate) fn with_row(change: &Change<'_>, envelope: &[u8]) -> Option<Vec<u8>> {
     let row = row_of(change)?.trim_ascii().strip_prefix(b"{")?.strip_suffix(b"}")?.trim_ascii();
-    let rest = envelope.trim_ascii_start().strip_prefix(b"{")?;
-    (!row.is_empty()).then(|| [&b"{"[..], row, b",", rest].concat())
+    let start = envelope.trim_ascii_end().strip_suffix(b"}")?;
+    (!row.is_empty()).then(|| [start, b",", row, b"}"].concat())
 }
 
 fn row_of<'r>(change: &Change<'r>) -> Option<&'r [u8]> {
