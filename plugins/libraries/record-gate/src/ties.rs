@@ -77,6 +77,8 @@ pub(crate) struct Ties {
     lost: State<Tie>,
     /// By group and origin: the greatest order that waits, and the time for which it does.
     tails: State<(String, i64)>,
+    /// By group, origin and order: the time for which a record waits. It never falls within an origin.
+    lines: State<i64>,
     /// By group and order: the time and the hash of each record that has passed, and whose output waits.
     winners: State<(i64, u64)>,
 }
@@ -86,6 +88,7 @@ impl Ties {
         Ok(Self {
             lost: State::open("ties")?,
             tails: State::open("tails")?,
+            lines: State::open("lines")?,
             winners: State::open("winners")?,
         })
     }
@@ -123,13 +126,20 @@ impl Ties {
         at: i64,
         waits_from: i64,
     ) -> Result<Option<i64>> {
-        let (key, order) = (tail_key(group, order), String::from_utf8_lossy(order));
+        let key = tail_key(group, order);
+        let (own, order) = (group_key(&key, order), String::from_utf8_lossy(order));
         let until = match self.tails.get(&key)? {
-            Some((last, until)) if *last > *order => return Ok(Some(at.min(until))),
+            // Records that wait for the same time leave in their order, so it takes the time of the next one.
+            Some((last, until)) if *last > *order => {
+                let next = self.lines.range(own.clone(), group_key(&key, &[u8::MAX]))?.next().transpose()?;
+                let until = next.map_or(until, |(_, until)| until);
+                return self.lines.put(own, until).map(|()| Some(until));
+            }
             Some((_, until)) => at.max(until),
             None if at < waits_from => return Ok(None),
             None => at,
         };
+        self.lines.put(own, until)?;
         self.tails.put(key, (order.into_owned(), until)).map(|()| Some(until))
     }
 
@@ -140,6 +150,7 @@ impl Ties {
     /// Forgets a record that was [lined up](Self::line_up).
     pub(crate) fn remove(&mut self, group: &[u8], order: &[u8], has_passed: bool) -> Result<()> {
         let key = tail_key(group, order);
+        self.lines.delete(group_key(&key, order))?;
         if self.tails.get(&key)?.is_some_and(|(last, _)| last == String::from_utf8_lossy(order)) {
             self.tails.delete(key)?;
         }
