@@ -44,10 +44,18 @@ impl BatchProcessor {
             return Ok(Copying::StaysWith(count));
         }
         let shared = Arc::clone(&self.shared);
-        let outputs = self.topology.outputs.iter().take(shared.spec.to.len());
-        let copies = outputs
-            .filter(|of| count > 1 && of.partitions == count && !of.name.starts_with(REPARTITION_PREFIX));
-        let copies = Vec::from_iter(copies.map(|of| Arc::clone(&of.name)));
+        let outputs = || self.topology.outputs.iter().take(shared.spec.to.len());
+        let copies_with = |count: i32| {
+            let is_copy = |name: &str| count > 1 && !name.starts_with(REPARTITION_PREFIX);
+            let copies = outputs().filter(|of| of.partitions == count && is_copy(&of.name));
+            Vec::from_iter(copies.map(|of| Arc::clone(&of.name)))
+        };
+        // A copy that was made after the growth has kept the later partitions, until a reader needed the order.
+        let is_later_copy =
+            |later: &i32| copies_with(*later).iter().any(|copy| flows.usual_cuts(copy).is_none());
+        let later = cuts.0.iter().map(|cut| cut.partitions).find(is_later_copy);
+        let count = later.filter(|_| copies_with(count).is_empty()).unwrap_or(count);
+        let copies = copies_with(count);
         if copies.is_empty() {
             return Ok(Copying::Hashed(count, Some(Partitioner::default())));
         }
@@ -67,7 +75,13 @@ impl BatchProcessor {
             let finish = self.finish.clone();
             match finish.run_until_cancelled(search()).await.ok_or(Halt::Asked)? {
                 Ok(found) => return Ok(Copying::Hashed(count, found)),
-                Err(error) => self.wait(format!("its outputs can't be read: {error}"), RETRY_WAIT).await?,
+                Err(error) => {
+                    self.wait(
+                        format!("it must read its outputs to place their keys, but can't: {error}"),
+                        RETRY_WAIT,
+                    )
+                    .await?
+                }
             }
         }
     }
