@@ -168,6 +168,8 @@ impl KeyPlaces {
         state: &PartitionState,
     ) -> Option<(Scope, Vec<Range<i64>>)> {
         let (scope, ranges) = match self.cuts.as_ref().filter(|flows| flows.has_moved_keys(&read.topic)) {
+            // Each input has cuts of its own, and a ledger has only one scope.
+            Some(_) if self.inputs.len() > 1 => return None,
             Some(flows) => {
                 let cuts = flows.cuts(&read.topic)?;
                 let phase =
