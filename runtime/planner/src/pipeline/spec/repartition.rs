@@ -26,12 +26,10 @@ use super::{
     BUILTIN, FunctionSpec, GROUP_BYTES_MAX, NAME_BYTES_MAX, PluginSpec, PluginUse, StageDefinition,
     check_group, check_name,
 };
-use crate::own_plugins::{REGROUP, REKEY};
+use crate::own_plugins::{REGROUP, REKEY, STATE_WITH_WRITTEN_KEYS};
 use crate::stage::{KEY_HEADER, SOURCE_HEADER, repartition_topic};
 use crate::time::StageTime;
 
-/// The `state` of a join that keeps the header `__by.written`, and gives its results that key.
-const STATE_WITH_WRITTEN_KEYS: &str = "join";
 /// Stands for the record's own key in the place of a field.
 const OWN_KEY: &str = "$key";
 /// Ends the name of the first stage, and the group of the second.
