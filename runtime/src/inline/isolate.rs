@@ -156,18 +156,22 @@ impl Worker {
 
     /// Appends a tombstone in the place of a record that crashes a plugin, if it is a row in the view of a table.
     async fn delete_row(&mut self, row: &InputBatch, whole: &mut InlineRecords) -> Result<(), InlineError> {
-        let chain = self.chains.as_mut().expect("they were started before").of_mut(row.partition);
-        if !chain.replaces_row(row, 0) {
-            return Ok(());
+        loop {
+            let chain = self.chains.as_mut().expect("they were started before").of_mut(row.partition);
+            if !chain.replaces_row(row, 0) {
+                return Ok(());
+            }
+            let Err((plugin, error)) = chain.transform_failed(row, &[]).await else {
+                whole.append(row, answer(chain, row, &OnError::Skip)?);
+                return Ok(());
+            };
+            if !chain.spare_rejected_rows(plugin) {
+                let reason =
+                    format!("a plugin fails at the key of a row, so readers would keep the old row: {error}");
+                return Err(self.without_instances(reason));
+            }
+            self.restart(row.partition, plugin).await?;
         }
-        let mapped = chain.transform_failed(row, &[]).await;
-        if let Err((_, error)) = mapped {
-            let reason =
-                format!("a plugin fails at the key of a row, so readers would keep the old row: {error}");
-            return Err(self.without_instances(reason));
-        }
-        whole.append(row, answer(chain, row, &OnError::Skip)?);
-        Ok(())
     }
 }
 

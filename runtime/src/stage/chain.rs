@@ -95,7 +95,8 @@ struct Link {
     out: Transformed,
     deleter: Deleter,
     marks_rejected_rows: bool,
-    is_in_view: bool,
+    /// True in a view, where it may hide keys from the readers, until it has crashed at such a tombstone.
+    gets_rejected_rows: bool,
     is_function: bool,
     ticks: bool,
     plugin: Arc<Plugin>,
@@ -141,7 +142,7 @@ impl Link {
             out: Transformed::default(),
             deleter: Deleter::new(shared, index),
             marks_rejected_rows: has_bit(shared.spec.keys.marks_rejected_rows, index),
-            is_in_view: shared.spec.position == crate::batch::Position::View,
+            gets_rejected_rows: shared.spec.position == crate::batch::Position::View,
             is_function: shared.spec.keys.piece.is_some_and(|piece| has_bit(piece.functions, index)),
             ticks: has_bit(shared.spec.keys.ticks, index),
             plugin,

@@ -27,6 +27,11 @@ impl Chain {
         self.timers_ms.is_none() && !(self.feeds_copy && is_insert(record))
     }
 
+    /// Lets the tombstones of rejected rows pass by a plugin that has crashed at one. Returns false if they did already.
+    pub(crate) fn spare_rejected_rows(&mut self, plugin: usize) -> bool {
+        std::mem::take(&mut self.links[plugin].gets_rejected_rows)
+    }
+
     /// Maps a tombstone in the place of a single row at which a plugin has failed.
     pub(crate) async fn transform_failed(
         &mut self,
@@ -91,9 +96,9 @@ impl Link {
         self.marks_rejected_rows && record.key().is_some() && !is_new() && !self.deleter.has_changed_keys
     }
 
-    /// True if only the plugin knows the key that a row has behind it. A view may hide keys from its readers.
+    /// True if only the plugin knows the key that a row has behind it.
     fn decides_keys(&self) -> bool {
-        self.description.keys == Keys::Converted || self.is_in_view || self.deleter.has_changed_keys
+        self.description.keys == Keys::Converted || self.gets_rejected_rows || self.deleter.has_changed_keys
     }
 
     /// Maps records, but passes the tombstones of rejected rows on by itself: a plugin that maps rows may not expect any.
