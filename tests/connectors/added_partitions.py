@@ -352,6 +352,22 @@ def test_a_stage_keeps_the_order_for_the_totals_of_another_pipeline(node: Node) 
 
 
 @not_in_gate
+def test_a_copy_that_is_made_after_the_growth_keeps_its_keys_for_a_new_reader(node: Node) -> None:
+    node.run("topic", "create", "after.in", "--partitions", "3")
+    node.run("topic", "alter", "after.in", "--partitions", "6")
+    stage = {"from": "after.in", "to": "after.out"}
+    node.apply({"pipeline": "after", "topics": {"after.out": kept(6)}, "stages": {"s": stage}})
+    write(node, "after.in", thirty(1), "consistent")
+    eventually(lambda: len(places(node, "after.out")) == 30, "all is passed on")
+    stage = TOTALS | {"from": "after.out", "read": "table", "to": "reader.out"}
+    node.apply({"pipeline": "reader", "topics": {"reader.out": kept(1)}, "stages": {"s": stage}})
+    for group in (1, 2):
+        write(node, "after.in", thirty(group), "consistent")
+        expect(node, "reader.out", totals([row for row in thirty(group).values() if row]))
+    equal(30, len(set(places(node, "after.out"))))
+
+
+@not_in_gate
 def test_readers_follow_the_partitions_that_another_client_adds(node: Node) -> None:
     parts = {"copy": {"from": "o.in", "to": "o.copy"}, "totals": TOTALS | {"from": "o.in", "to": "o.totals"}}
     topics = {"o.in": table(2), "o.copy": kept(2), "o.totals": kept(1)}
@@ -468,6 +484,7 @@ def main() -> None:
         "node": [
             test_a_lagging_sink_ends_with_the_last_version_of_each_row,
             test_a_rebuild_gets_the_tombstones_of_moved_keys,
+            test_a_copy_that_is_made_after_the_growth_keeps_its_keys_for_a_new_reader,
             test_a_copy_stops_before_it_moves_a_key_of_an_unknown_partitioner,
             test_timestamps_do_not_order_the_versions_of_an_unknown_partitioner,
             test_the_stop_at_a_delayed_version_outlasts_a_restart,

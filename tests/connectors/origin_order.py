@@ -37,6 +37,11 @@ def test_the_first_record_wins_without_a_grace_although_timestamps_go_back(node:
     produce(node, "back.in", [(0, {"id": key, "at": at}) for at in (900, 500, 700) for key in range(20)])
     expected = [(key, 900) for key in range(20)]
     until_equal(lambda: sorted((of["id"], of["at"]) for of in values(node, "back.out")), expected, "without a flush")
+    # Here the records of a shop take different ways.
+    node.apply(pipeline_of("ways", [AWAY], [builtin("dedupe", by="shop", within="1h", grace="none")]))
+    times = [(shop, at) for shop in range(30) for at in (900, 500, 1000)]
+    produce(node, "ways.in", [(0, {"id": key, "shop": shop, "at": at}) for key, (shop, at) in enumerate(times)])
+    until_equal(lambda: ids(node, "ways.out"), list(range(0, 90, 3)), "the first records pass")
 
 
 @not_in_gate

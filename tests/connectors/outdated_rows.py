@@ -55,6 +55,19 @@ def test_a_rejected_row_leaves_a_view_and_each_topic_of_a_stage(node: Node) -> N
 
 
 @not_in_gate
+def test_the_tombstone_of_a_rejected_row_shows_no_masked_key(node: Node) -> None:
+    mask = builtin("mask", hide=["email"], round={"n": 0}) | SKIPS | {"from": "m.in"}
+    topics = dict.fromkeys(["m.in", "m.out"], COMPACTED)
+    views = {"m.view": mask | {"budget_ms": 9000}}
+    node.apply({"pipeline": "m", "topics": topics, "stages": {"s": mask | {"to": "m.out"}}, "views": views})
+    produce(node, "m.in", [("bob@example.com", {"email": "bob@example.com", "n": "many"})])
+    expect_stop(node, "would stay readable in the record's key")
+    for topic in ("m.view", "m.out"):
+        assert "bob" not in str(node.records(topic)), topic
+    node.run("pipeline", "delete", "m")
+
+
+@not_in_gate
 def test_a_row_that_a_topic_refuses_is_deleted(node: Node) -> None:
     last = builtin("aggregate", by="g", values={"n": {"sum": "n"}, "text": {"last": "text"}})
     stages: Row = {"copy": {}, "results": last}
