@@ -105,12 +105,13 @@ def test_the_first_edition_keeps_the_order_of_listed_fields(node):
     }
     apply(node, "back", stages, {"@later": EVENTS})
     trips = [{"from": "a", "to": "b", "total": 1}, {"from": "b", "to": "a", "total": 2}]
-    for topic in ("back.in", "back.later"):
-        send(node, topic, enumerate(trips))
-        node.run("pipeline", "flush", "back")
+    send(node, "back.in", enumerate(trips))
+    until_equal(lambda: len(rows(node, "back.totals")), 2, "the lookups can find the totals")
+    send(node, "back.later", enumerate(trips))
+    node.run("pipeline", "flush", "back")
     for name in ("foreign", "timed", "lookup", "timed_later", "lookup_later"):
         found = [(row.get("a", row)["total"], row["b"]["total"]) for row in rows(node, f"back.{name}").values()]
-        equal([(1, 2), (2, 1)], sorted(found))
+        equal((name, [(1, 2), (2, 1)]), (name, sorted(found)))
 
 
 @not_in_gate

@@ -170,7 +170,9 @@ def test_the_state_shows_chosen_partitions_and_the_keys_of_versions(_: Node) -> 
         send(node, "paid", range(12), "murmur2")
         expect(node, "same", {str(key): {"n": 2} for key in range(12)})
         expect_failure(node, "moved", "of the state")
-        expect_failure(node, "join", "of the state")
+        # A join shuffles its records, so it needs no common partitioner.
+        node.run("pipeline", "flush", "join")
+        expect(node, "join", {str(key): {"paid": {}, "rates": {}} for key in range(12)})
 
 
 @not_in_gate

@@ -4,10 +4,11 @@ import os
 import random
 import string
 
+from languages import build
+
 from captured import Row
 from checks import eventually, not_in_gate, run_tests
 from joins import builtin, kept, produce
-from languages import build
 from node import Node
 from table_edges import change, expect, expect_stop
 
