@@ -22,7 +22,7 @@ from captured import Row
 from changing_rows import builtin
 from checks import IS_GATE, equal, eventually, run_tests
 from node import Node, RequestError
-from partitioners import PARTITIONERS
+from partitioners import PARTITIONERS, sha256
 from plugin_files import PluginFiles
 from random_draws import draw
 
@@ -104,7 +104,7 @@ class Case:
                 plugin["plugin"] = "ask"
         share_of_files = draft.chance.choice([0, 0.5, 1])
         self.text = json.dumps(files.rewrite(pipeline, lambda: draft.happens(share_of_files)))
-        self.hashes = {path: sha256 for path, sha256 in files.hashes.items() if path in self.text}
+        self.hashes = {path: digest for path, digest in files.hashes.items() if path in self.text}
         partitioners = {name: function.__name__ for name, function in self.hashes_of_keys.items()}
         self.description = (
             f"with {share_of_files:.0%} files, doubts {draft.doubts}, partitioners {partitioners}, "
@@ -227,13 +227,24 @@ class Case:
             rows.append((key, time, *(value.get(name, "missing") for name in "ghx")))
         return rows
 
+    def may_stop(self, status: str) -> bool:
+        """Returns true if the draft has a mistake, or if the manual names this stop for the way in which keys move."""
+        has_moved = self.turn > 1
+        has_events = bool({"events", "versions"} & set(self.draft.inputs.values()))
+        stops = {
+            "so keys have moved to other partitions": self.grows and has_events,
+            "no known partitioner has placed them": self.grows and sha256 in self.hashes_of_keys.values(),
+            "would not meet in one state": has_events and (self.grows or self.changes_partitioner),
+        }
+        return bool(self.draft.doubts) or any(has_moved and is_due and text in status for text, is_due in stops.items())
+
     def compare(self) -> None:
         try:
             self.node.request("POST", f"pipelines/{self.draft.name}/flush")
         except RequestError:
             stages = json.loads(self.node.request("GET", "status"))["stages"]
-            has_stopped = any(stage["pipeline"] == self.draft.name and stage["state"] == "failed" for stage in stages)
-            if not (has_stopped and self.draft.doubts):
+            failed = [stage for stage in stages if (stage["pipeline"], stage["state"]) == (self.draft.name, "failed")]
+            if not failed or not all(self.may_stop(json.dumps(stage)) for stage in failed):
                 raise
             self.outcome = "stopped"
             return
@@ -254,7 +265,8 @@ class Case:
         for store in (store for store in state.get("stores", []) if store.endswith(lasting)):
             for stage in {partition["stage"] for partition in state["partitions"]}:
                 marks = self.node.request("GET", f"pipelines/{self.draft.name}/stages/{stage}/state/{store}")
-                keys -= len({mark["partition"] for mark in json.loads(marks)["entries"]})
+                places = [mark["partition"] for mark in json.loads(marks)["entries"]]
+                keys -= len(places if store == "types" else set(places))
         return keys
 
     def finish(self) -> None:

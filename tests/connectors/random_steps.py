@@ -382,6 +382,8 @@ def join_tables(draft: Draft) -> None:
 
 
 def join_by_time(draft: Draft, other: str, **config: Any) -> None:
+    if draft.may_have_composite_keys:
+        draft.doubts.append("keys that can never match")
     draft.add_join(other, **config)
     draft.wait_for_time()
     if draft.happens(0.5):
