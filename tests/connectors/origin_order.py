@@ -30,7 +30,6 @@ def test_records_without_a_grace_keep_the_order_of_their_origin(node: Node) -> N
         equal(list(range(SHOPS)), first_orders(node, own, "now-own"))
 
 
-@not_in_gate
 def test_the_first_record_wins_without_a_grace_although_timestamps_go_back(node: Node) -> None:
     # The plan can't know that each id stays in one partition.
     node.apply(pipeline_of("back", [AWAY], [builtin("dedupe", by="id", within="1h", grace="none")]))
