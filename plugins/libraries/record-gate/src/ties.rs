@@ -1,4 +1,4 @@
-//! What a gate notes about its waiting records, if the time alone does not give their order.
+//! Orders a gate's waiting records when their timestamps alone give no order.
 //!
 //! A record has *lost its origin* if a stage has moved it without a number. Its [order](crate::order_of) then begins
 //! with `!`, and holds only within its *lane*.

@@ -202,7 +202,7 @@ impl JoinKey {
         self.topics.iter().any(|(topic, own)| {
             let expected =
                 planned.map_or(self.common.as_ref(), |key| key.topics.get(topic).or(key.common.as_ref()));
-            // Of the keys that a foreign key refers to, only those of a stage's `by` don't name their own columns.
+            // A referenced key names its columns in a header or an object, unless a stage's `by` has written it.
             let Some(expected) = expected else {
                 return own.form == Form::Array && own.names.len() > 1 && !own.has_scalars;
             };
