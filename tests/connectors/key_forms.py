@@ -115,6 +115,35 @@ def test_the_first_edition_keeps_the_order_of_listed_fields(node):
 
 
 @not_in_gate
+def test_a_list_meets_a_query_in_the_order_of_its_select(node):
+    """The key of a query has its columns in alphabetical order, so `day` comes first."""
+    for edition, fields in ((1, ["shop", "day"]), (1, ["day", "shop"]), (1, ["store", "day"]), (2, ["store", "date"])):
+        name = f"select{edition}{fields[0]}"
+        stages = {
+            "query": {"sql": query("shop, day").replace("sales", '"@in"')},
+            "foreign": join("later", "query", by={"a": fields}),
+            "timed": by_time("later", "query", (fields, "$key")),
+            "lookup": builtin("enrich", table="b", missing="drop")
+            | {"from": "@later", "read": "events", "by": fields, "tables": {"b": "@query"}},
+        }
+        topics = {"@in": TABLE | {"columns": COLUMNS}, "@query": TABLE, "@later": TABLE}
+        apply(node, name, stages, topics, edition=edition)
+        send(node, f"{name}.in", SALES.items())
+        expected = {group: total for group, total in sums(SALES).items() if group[0] < group[1]}
+        until_equal(lambda of=name: sum(row["total"] for row in rows(node, f"{of}.query").values()), sums(SALES).total(), name)
+        later = [{"shop": shop, "store": shop, "day": day, "date": day} for shop, day in expected]
+        send(node, f"{name}.later", enumerate(later))
+
+        def found(topic):
+            pairs = [(row.get("a", row), row["b"]) for row in rows(node, topic).values()]
+            return {(a["shop"], a["day"]): (b["shop"], b["day"]) for a, b in pairs}
+
+        for stage in ("foreign", "timed", "lookup"):
+            until_equal(lambda of=f"{name}.{stage}": found(of), {group: group for group in expected}, f"{name}.{stage}")
+        node.run("pipeline", "delete", name)
+
+
+@not_in_gate
 def test_keys_that_can_never_match_are_refused_or_stop(node):
     stages = {"a": totals(["shop", "day"]), "b": totals(["shop"])}
     apply(node, "never", stages)

@@ -9,6 +9,8 @@ use serde_json::value::RawValue;
 /// In a join with a foreign key, the names of a referenced key's values, as a JSON array. It is empty if they are unknown,
 /// and in the rows that refer to that key.
 pub const COLUMNS_HEADER: &str = "__by.columns";
+/// The same names in the order in which a query selects them. Its keys have them in alphabetical order.
+pub const SELECTED_HEADER: &str = "__by.selected";
 /// The key that a record had before the shuffle of a join gave it its plain key.
 pub const WRITTEN_HEADER: &str = "__by.written";
 
@@ -49,6 +51,19 @@ pub fn places_of_namesakes(wanted: &[String], names: &[String]) -> Vec<usize> {
 /// meaning: `[to, from]` finds the way back in a table with the key `[from, to]`.
 pub fn places_of_listed(listed: &[String], names: &[String]) -> Vec<usize> {
     if ignores_quotes() { places_of_namesakes(listed, names) } else { (0..listed.len()).collect() }
+}
+
+/// Does the same for the key of a query. The list has the `selected` order, unless its names fit that of the key better. In the
+/// first edition, it has the key's order in case of doubt.
+pub fn places_of_selected(listed: &[String], names: &[String], selected: &[String]) -> Vec<usize> {
+    let fit =
+        |order: &[String]| listed.iter().zip(order).filter(|(one, other)| likeness(one, other) > 0).count();
+    let is_selected = fit(selected) + usize::from(ignores_quotes()) > fit(names);
+    if !is_selected || selected.len() != listed.len() {
+        return places_of_listed(listed, names);
+    }
+    let in_key = places_of_namesakes(selected, names);
+    places_of_listed(listed, selected).into_iter().map(|at| in_key[at]).collect()
 }
 
 /// Grows with the steps at the end of two paths that are equal, like those of `after.shop.id` and `Shop.id`. It is 0

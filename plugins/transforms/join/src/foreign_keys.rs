@@ -3,7 +3,9 @@
 //! The shuffle names the latter in a header. Under the legacy rules it does not, and columns are paired by position.
 
 use millstream_sdk::prelude::*;
-use table_rows::columns::{COLUMNS_HEADER, places_of_listed, places_of_namesakes, values_of};
+use table_rows::columns::{
+    COLUMNS_HEADER, SELECTED_HEADER, places_of_listed, places_of_namesakes, places_of_selected, values_of,
+};
 use table_rows::{names_in_key, plain_key};
 
 /// The keys of the store: the columns of the last foreign key, those of the last referenced key, and a mark that two
@@ -40,7 +42,15 @@ impl ForeignKeys {
             Some(values) => {
                 let mut names = names()?;
                 names.truncate(values.len());
-                let arranged = places_of_listed(&self.by, &names).into_iter().map(|at| values[at]);
+                let places = match record.header(SELECTED_HEADER).and_then(|header| header.value) {
+                    Some(selected) => places_of_selected(
+                        &self.by,
+                        &names,
+                        &serde_json::from_slice::<Vec<String>>(selected)?,
+                    ),
+                    None => places_of_listed(&self.by, &names),
+                };
+                let arranged = places.into_iter().map(|at| values[at]);
                 Ok(format!("[{}]", Vec::from_iter(arranged).join(",")).into_bytes())
             }
             // The join has no row with such a key.

@@ -82,6 +82,12 @@ impl Columns {
         Ok(if names.len() > 1 { names } else { Vec::new() })
     }
 
+    /// Returns the columns of a query's composite key, in the order in which it selects them.
+    pub(crate) fn selected(&self, record: &Record<'_>) -> Option<&[String]> {
+        let key = self.topics.get(record.topic()).filter(|key| key.form == Form::Object)?;
+        (key.names.len() > 1).then_some(&key.names)
+    }
+
     /// Rejects the key `["404"]`, which totals write for the text 404 while the number is a group, too.
     pub(crate) fn check_twin(&self, record: &Record<'_>, key: &[u8]) -> Result<()> {
         let Some((value, row)) = twins::value_in_key(key).zip(record.value()) else { return Ok(()) };
@@ -99,8 +105,9 @@ impl Columns {
         }
     }
 
-    /// Returns the plain form of a key. An object that a list of other names meets keeps the order of its values.
-    pub(crate) fn plain(&self, key: &[u8]) -> Result<Vec<u8>> {
+    /// Returns the plain form of a key. An object that a list of other names meets keeps the order of its values,
+    /// or gets that of its query.
+    pub(crate) fn plain(&self, record: &Record<'_>, key: &[u8]) -> Result<Vec<u8>> {
         let listed =
             self.common.as_ref().filter(|common| common.form == Form::Listed && common.names.len() > 1);
         let is_by_position = match listed {
@@ -109,7 +116,13 @@ impl Columns {
             }
             _ => false,
         };
-        plain_key(key, !is_by_position)
+        let plain = plain_key(key, !is_by_position)?;
+        let selected = self.selected(record).filter(|_| is_by_position).zip(values_of(&plain));
+        let Some((selected, values)) = selected.filter(|(names, values)| names.len() == values.len()) else {
+            return Ok(plain);
+        };
+        let arranged = places_of_namesakes(selected, &names_in_key(key)?).into_iter().map(|at| values[at]);
+        Ok(format!("[{}]", Vec::from_iter(arranged).join(",")).into_bytes())
     }
 
     /// Returns the common form of a [plain key](table_rows::plain_key), unless it has that form. A key that can't equal

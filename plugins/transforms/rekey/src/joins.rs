@@ -4,7 +4,7 @@ use millstream_sdk::RecordBuilder;
 use millstream_sdk::prelude::*;
 use record_identity::ignores_quotes;
 use serde_json::Value;
-use table_rows::columns::{COLUMNS_HEADER, WRITTEN_HEADER};
+use table_rows::columns::{COLUMNS_HEADER, SELECTED_HEADER, WRITTEN_HEADER};
 use table_rows::{plain_key, shuffle};
 
 use crate::columns::Columns;
@@ -21,7 +21,7 @@ pub(crate) fn event<'o, 'r>(
         Some(columns) => {
             columns.check_twin(record, key)?;
             let is_text = columns.knows_all() && columns.is_text(record, key);
-            let plain = if is_text { key.to_vec() } else { columns.plain(key)? };
+            let plain = if is_text { key.to_vec() } else { columns.plain(record, key)? };
             let arranged = match columns.arrange(record, &plain) {
                 // The join has no version with such a key to end.
                 Err(_) if record.value().is_none() => None,
@@ -57,6 +57,11 @@ pub(crate) fn row<'o, 'r>(
     if columns.has_foreign_key() {
         let names = if is_everywhere { columns.names_of(record, row)? } else { Vec::new() };
         output = output.header(COLUMNS_HEADER, serde_json::to_vec(&names)?);
+        if let Some(selected) =
+            columns.selected(record).filter(|selected| is_everywhere && *selected != names)
+        {
+            output = output.header(SELECTED_HEADER, serde_json::to_vec(selected)?);
+        }
     }
     if is_everywhere {
         return Ok(shuffle::output(record, Some(row), exists, output));

@@ -29,15 +29,15 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::{FieldPath, JsonFields};
 use record_identity::{By as Paths, Identity, Missing, key_part};
 use serde::Deserialize;
-use table_rows::columns::{COLUMNS_HEADER, WRITTEN_HEADER};
+use table_rows::columns::{COLUMNS_HEADER, SELECTED_HEADER, WRITTEN_HEADER};
 use table_rows::shuffle::{Change, Envelopes, KEY_HEADER};
 use table_rows::twins;
 
 /// Stands for the record's own key in the place of a field.
 const OWN_KEY: &str = "$key";
 /// In a repartition topic, these headers give a record's key, source and originals, and mark a row. So no producer may set them.
-const HOST_HEADERS: [&str; 6] =
-    [KEY_HEADER, "__by.source", "__by", ROW_HEADER, COLUMNS_HEADER, WRITTEN_HEADER];
+const HOST_HEADERS: [&str; 7] =
+    [KEY_HEADER, "__by.source", "__by", ROW_HEADER, COLUMNS_HEADER, SELECTED_HEADER, WRITTEN_HEADER];
 
 /// The host sets `groups`, `everywhere`, `columns`, `plain`, `twins`, `key_header` and `source_header` in the stages that
 /// write its repartition topics.

@@ -129,7 +129,10 @@ pub(super) fn lookup_keys(
             Some(before) => before.table.clone(),
             None => names(pipelines.key_of(topic, 0)),
         };
-        let record = names(pipelines.key_behind(&Writer { part: part.clone(), spec, facts }, at, 0));
+        let record = pipelines.key_behind(&Writer { part: part.clone(), spec, facts }, at, 0);
+        let of_query = record.as_ref().zip(pipelines.key_of(topic, 0));
+        let of_query = of_query.and_then(|(record, table)| record.names_in_query(table, spec.edition));
+        let record = of_query.unwrap_or_else(|| names(record));
         Some((part.name.clone(), KeyNames { record, table }))
             .filter(|(_, names)| *names != KeyNames::default())
     };
@@ -228,6 +231,23 @@ impl KeyColumns {
         self.form == Form::Array && !self.has_scalars && (spec.edition == 1 || self.names.len() == 1)
     }
 
+    /// Returns the columns of a query's key, if the values of this array have the order in which it selects them. In the first
+    /// edition, they have the key's alphabetical order in case of doubt.
+    fn names_in_query(&self, query: Self, edition: u8) -> Option<Vec<String>> {
+        let fit =
+            |order: &[String]| self.names.iter().zip(order).filter(|(own, of)| likeness(own, of) > 0).count();
+        let mut sorted = query.names.clone();
+        sorted.sort_unstable();
+        let has_namesakes = self.names.iter().all(|own| sorted.iter().any(|of| likeness(own, of) > 0));
+        let is_selected = match edition {
+            1 => fit(&query.names) > fit(&sorted),
+            _ => !has_namesakes && fit(&query.names) >= fit(&sorted),
+        };
+        let is_pair =
+            (self.form, query.form) == (Form::Array, Form::Object) && self.names.len() == sorted.len();
+        (is_pair && is_selected && sorted != query.names).then_some(query.names)
+    }
+
     fn is_one_field(&self) -> bool {
         self.form == Form::Listed && self.names.len() == 1
     }
@@ -308,7 +328,10 @@ impl<'a> Pipelines<'a> {
             return None;
         }
         if let Some(planned) = facts.queries.get(&part.name) {
-            return KeyColumns::new(planned.query.columns.key.clone(), Form::Object);
+            // A list of fields follows the order of SELECT, and not the alphabetical one of the key.
+            let (mut names, columns) = (planned.query.columns.key.clone(), &planned.query.columns.columns);
+            names.sort_by_key(|name| columns.iter().position(|column| column.name == *name));
+            return KeyColumns::new(names, Form::Object);
         }
         let of_input = |input: &String| self.key_of(input, steps + 1);
         let mut plugins = part.plugins.iter().zip(facts.descriptions.get(&part.name)?).take(plugins).rev();
