@@ -27,7 +27,7 @@ use crate::pipelines::Pipelines;
 use crate::plugins::store::Unused;
 use crate::problems::warning_of;
 use crate::proposal::scope::Change;
-use crate::stage_topics::{self, is_source, key_moves, repartition, retire, views};
+use crate::stage_topics::{self, is_source, key_moves, repartition, retire, table_places, views};
 use crate::stored::builds::{query_topics, remember_builds};
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::history::remember_parts;
@@ -180,6 +180,9 @@ impl Pipelines {
         };
         let mut warnings = Vec::new();
         let (snapshot, change) = (self.node.snapshot(), Change::new(&self.node, document).ok());
+        if let Some(change) = &change {
+            table_places::keep_rows_in_place(&self.node, &change.new.spec).await?;
+        }
         let keeps_build = Rebuild::running(&snapshot, name).is_some_and(|build| {
             // A switch may wait for a sink that only this change can mend.
             (build.has_written(&snapshot) && change.as_ref().is_some_and(Change::keeps_stages))

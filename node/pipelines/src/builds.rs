@@ -44,6 +44,7 @@ use crate::pipelines::Pipelines;
 use crate::problems::warning_of;
 use crate::proposal::scope::{Change, Seeds};
 use crate::proposal::{Proposal, propose};
+use crate::stage_topics::table_places::keep_rows_in_place;
 use crate::stored::document::{PIPELINE, PipelineDocument};
 use crate::stored::read_document;
 use crate::stored::rebuilds::{Rebuild, make_way};
@@ -140,6 +141,7 @@ impl Pipelines {
             if !is_stored {
                 state.uploads.share(uploaded).await;
             }
+            keep_rows_in_place(&state.node, &document.spec().map_err(PipelineError::Problems)?).await?;
             let layout = layout::lay_out(&state.node, &document, &pipeline, &proposal)?;
             let mut build = Rebuild {
                 status: Build { phase: BuildPhase::Restoring, ..std::mem::take(&mut proposal.status) },

@@ -28,7 +28,7 @@ use crate::error::PipelineError;
 use crate::pipelines::Pipelines;
 use crate::problems::warning_of;
 use crate::proposal::scope::Change;
-use crate::stage_topics::{key_moves, repartition, views};
+use crate::stage_topics::{key_moves, repartition, table_places, views};
 use crate::stored::document::PipelineDocument;
 use crate::stored::rebuilds::Rebuild;
 
@@ -88,9 +88,10 @@ impl Pipelines {
         &self,
         Comparison { snapshot, document, spec, pipeline, .. }: &Comparison<'_>,
     ) -> Result<(), PipelineError> {
-        let (spec, mut existing) = document.continuing(spec, pipeline);
-        key_moves::new_partitioners(&self.node, &spec).await?;
+        let (continued, mut existing) = document.continuing(spec, pipeline);
+        key_moves::new_partitioners(&self.node, &continued).await?;
         repartition::check_removed_by(&self.node, &existing).await?;
+        table_places::needed_partitioners(&self.node, spec).await?;
         existing
             .inlines
             .retain(|of| of.stage.position == Position::View && snapshot.topic(&of.stage.from[0]).is_some());

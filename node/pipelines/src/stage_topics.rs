@@ -10,6 +10,7 @@ pub(crate) mod processed;
 pub(crate) mod repartition;
 pub(crate) mod retire;
 pub(crate) mod shuffles;
+pub(crate) mod table_places;
 pub(crate) mod views;
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Finds the partitioner that has placed the keys of a copy. They had kept the partitions of their table until that got more.
+//! Finds the partitioner that has placed the keys of a stage's outputs, where they have kept the partitions of its input.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -26,18 +26,26 @@ impl NodeFlows {
         outputs: &[Arc<str>],
     ) -> Result<Option<Partitioner>, ClientError> {
         let snapshot = self.documents.snapshot();
-        let all = partitions_of(&snapshot, outputs);
-        let Some(count) = all.iter().map(|of| of.partition + 1).max() else {
-            return Ok(Some(Partitioner::default()));
-        };
+        let count = outputs.iter().filter_map(|topic| snapshot.partition_count(topic)).max().unwrap_or(0);
         let commits = self.offsets(group, &partitions_of(&snapshot, [input])).await?;
         let is_known = commits.iter().any(|(of, (offset, _))| of.partition >= count && *offset > 0);
-        let starts = offsets_at(&self.cluster, &all, TIMESTAMP_EARLIEST).await?;
-        let ends = high_watermarks(&self.cluster, &all).await?;
-        let mut left = Partitioner::ALL.to_vec();
+        Ok(self.partitioners_in(&partitions_of(&snapshot, outputs), is_known).await?.0.first().copied())
+    }
+
+    /// Returns the partitioners that explain the keys in all partitions of some topics, and true if there is a key. If
+    /// `trusts_tails`, the last records are enough when only one explains them.
+    pub(crate) async fn partitioners_in(
+        &self,
+        all: &[TopicPartition],
+        trusts_tails: bool,
+    ) -> Result<(Vec<Partitioner>, bool), ClientError> {
+        let snapshot = self.documents.snapshot();
+        let starts = offsets_at(&self.cluster, all, TIMESTAMP_EARLIEST).await?;
+        let ends = high_watermarks(&self.cluster, all).await?;
+        let (mut left, mut has_keys) = (Partitioner::ALL.to_vec(), false);
         for is_tail in [true, false] {
-            for of in &all {
-                if !is_tail && is_known && left.len() == 1 {
+            for of in all {
+                if !is_tail && trusts_tails && left.len() == 1 {
                     break;
                 }
                 // The keys of a copy have moved when it has got more partitions itself.
@@ -46,21 +54,22 @@ impl NodeFlows {
                 let start = starts[of].max(growth.map_or(0, |cut| cut.end_of(of.partition)));
                 let tail = start.max(ends[of] - TAIL_OFFSETS);
                 let offsets = if is_tail { tail..ends[of] } else { start..tail };
-                self.rule_out(&mut left, of, count, offsets).await?;
+                let count = snapshot.partition_count(&of.topic).unwrap_or(0).max(of.partition + 1);
+                has_keys |= self.rule_out(&mut left, of, count, offsets).await?;
             }
         }
-        Ok(left.first().copied())
+        Ok((left, has_keys))
     }
 
-    /// Removes the partitioners that would put a key at these offsets into another partition.
+    /// Removes the partitioners that would put a key at these offsets into another partition. Returns true if there is a key.
     async fn rule_out(
         &self,
         left: &mut Vec<Partitioner>,
         of: &TopicPartition,
         count: i32,
         offsets: Range<i64>,
-    ) -> Result<(), ClientError> {
-        let start = offsets.start;
+    ) -> Result<bool, ClientError> {
+        let (start, mut has_keys) = (offsets.start, false);
         let mut visit = |batch: &RecordBatch<'_>| -> Result<ControlFlow<()>, String> {
             let section =
                 batch.uncompressed_records(UNCOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())?;
@@ -69,9 +78,11 @@ impl NodeFlows {
                 records.filter(|record| batch.offset_of(record) >= start).filter_map(|record| record.key)
             {
                 left.retain(|each| each.partition(key, count) == of.partition);
+                has_keys = true;
             }
             Ok(if left.is_empty() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         };
-        each_batch_in(&self.cluster, of, offsets, &mut visit).await.map(drop)
+        each_batch_in(&self.cluster, of, offsets, &mut visit).await?;
+        Ok(has_keys)
     }
 }

@@ -24,6 +24,7 @@ use crate::error::PipelineError;
 use crate::offsets::{RETRY_TIME_MAX, group_client, partitions_of};
 use crate::problems::error_of;
 use crate::stage_topics::repartition::CLIENT_ID;
+use crate::stage_topics::table_places::place_like_table;
 use crate::stored::find_spec;
 use crate::stored::history::History;
 
@@ -201,12 +202,16 @@ async fn examine(
     Ok(evidence.partitioners.first().copied().filter(|_| !has_deleted || evidence.records >= RECORDS_MIN))
 }
 
-/// Gives the writers of repartition topics their partitioners.
+/// Gives the writers of repartition topics and of tables their partitioners.
 pub(crate) fn with_partitioners(snapshot: &Snapshot, pipeline: &Pipeline) -> Pipeline {
     let mut pipeline = pipeline.clone();
-    for stage in pipeline.stages.iter_mut().filter(|stage| stage.keys.piece.is_none()) {
-        if let Some(topic) = stage.to.first().filter(|topic| topic.starts_with(REPARTITION_PREFIX)) {
-            stage.keys.partitioner = partitioner_of(snapshot, topic);
+    for stage in &mut pipeline.stages {
+        match stage.to.first().filter(|topic| topic.starts_with(REPARTITION_PREFIX)) {
+            Some(topic) if stage.keys.piece.is_none() => {
+                stage.keys.partitioner = partitioner_of(snapshot, topic)
+            }
+            Some(_) => {}
+            None => place_like_table(snapshot, stage),
         }
     }
     pipeline

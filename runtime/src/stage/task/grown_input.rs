@@ -63,10 +63,13 @@ impl GrownInput {
         if stage.ends_with(".by") {
             return "write the rows to a new topic, and read that in a stage with a new name".to_owned();
         }
-        let by = if has_by { "" } else { "add \"by: $key\" to the stage, apply the file, and " };
+        if !has_by {
+            return "to compute its state and its outputs again, add \"by: $key\" to the stage, and apply the file with --rebuild"
+                .to_owned();
+        }
         format!(
-            "to compute its state and its outputs again, {by}run `millstream pipeline pause {pipeline}`, `millstream \
-             pipeline reset {pipeline}/{stage}.by --to beginning` and `millstream pipeline resume {pipeline}`"
+            "to compute its state and its outputs again, run `millstream pipeline pause {pipeline}`, `millstream pipeline reset \
+             {pipeline}/{stage}.by --to beginning` and `millstream pipeline resume {pipeline}`"
         )
     }
 }
