@@ -11,6 +11,8 @@
 //! A *cut* has the ends of all partitions at one moment, so each record of a phase is older than those of later phases.
 //! In a *settled* phase, each key is in one partition. In the others, some producers still use the old number.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 /// Phases are told to plugins modulo this number.
@@ -85,9 +87,24 @@ impl Cuts {
         self.before(phase).is_none_or(|cut| cut.is_settled)
     }
 
+    /// Returns the offsets of a phase in each of its partitions. None if keys move in it.
+    pub(crate) fn settled_ranges(&self, phase: usize) -> Option<Vec<Range<i64>>> {
+        let partitions = match self.before(phase) {
+            Some(cut) => cut.is_settled.then_some(cut.partitions)?,
+            None => self.0.first()?.partitions_before(),
+        };
+        let range = |at| self.before(phase).map_or(0, |cut| cut.end_of(at))..self.end_of(phase, at);
+        Some((0..partitions).map(range).collect())
+    }
+
+    /// Returns the cuts since the last settled phase, the latest first.
+    pub(crate) fn moves_until(&self, phase: usize) -> impl Iterator<Item = &Cut> {
+        self.0[..phase].iter().rev().take_while(|cut| !cut.is_settled)
+    }
+
     /// Returns the numbers of partitions that the producers of a phase may use, in ascending order.
     pub(crate) fn counts_in(&self, phase: usize) -> Vec<i32> {
-        let moves = self.0[..phase].iter().rev().take_while(|cut| !cut.is_settled);
+        let moves = self.moves_until(phase);
         let mut counts: Vec<i32> = moves.flat_map(|cut| [cut.partitions_before(), cut.partitions]).collect();
         counts.sort_unstable();
         counts.dedup();

@@ -37,12 +37,14 @@ mod shelf;
 mod side_read;
 mod size;
 mod snapshot;
+mod split_keys;
 mod stage_states;
 mod standby;
 mod table;
 mod table_part;
 mod table_rows;
 mod timer;
+mod topic_keys;
 mod trim;
 
 pub(crate) use budget::COMMIT_BYTES_MAX;
@@ -62,6 +64,7 @@ pub use millstream_port::{
     TABLE_SEPARATOR, TopicEnds, changelog_topic,
 };
 pub use pool::{MemoryLease, MemoryPool};
+pub use split_keys::CheckedRows;
 pub use stage_states::{StateEntry, StatePartition};
 pub use standby::StateStandby;
 pub use table::{StageTable, TableCopy};
@@ -71,13 +74,14 @@ pub use timer::{is_event_timer, is_expiry, wall_timer_at};
 pub(crate) use call::{CallError, DeclaredFormats, StateCall, StateChanges, StoreFormats, check_formats};
 pub(crate) use entry::Entry;
 pub(crate) use inserts::{InsertCheck, Protects};
-pub(crate) use key_places::{KeyPlaces, shown as shown_key};
+pub(crate) use key_places::{Admission, KeyPlaces, shown as shown_key};
 pub(crate) use millstream_planner::stage::check_store;
 pub(crate) use partition::{PartitionState, SentChanges};
 pub(crate) use row_order::RowOrder;
 pub(crate) use sampling::{KeyCheck, KeysFrom};
 pub(crate) use shelf::{Shelf, StateShelf};
 pub(crate) use snapshot::Snapshot;
+pub(crate) use split_keys::SplitKeys;
 pub(crate) use stage_states::StageStates;
 pub(crate) use timer::{TIMER_CALLS_MAX, TIMERS_MAX, Timer, TimerClock, timer_batch, timers_of};
 

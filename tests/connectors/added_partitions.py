@@ -102,6 +102,10 @@ def load(node: Node, topic: str) -> Iterator[dict[int, Row]]:
             thread.join()
 
 
+def halves_in(node: Node, topic: str, partition: int) -> set[int]:
+    return {int(key) % 2 for key, at in map(str.split, places(node, topic)) if int(at) == partition}
+
+
 def totals(rows: list[Row]) -> Row:
     counts = Counter(row["g"] for row in rows)
     return {str(g): {"g": g, "n": n, "x": sum(row["x"] for row in rows if row["g"] == g)} for g, n in counts.items()}
@@ -139,7 +143,9 @@ def test_readers_of_a_table_follow_its_added_partitions(node: Node) -> None:
         node.run("pipeline", "pause", "g/lagging.by")
         for partitions in (3, 7):
             grow(node, file, "g.in", partitions)
-            time.sleep(4)
+            # A key that returns to its first partition within one producer's backlog has no known order.
+            eventually(lambda last=partitions - 1: halves_in(node, "g.in", last) == {0, 1}, "both producers follow")
+            time.sleep(2)
     node.run("pipeline", "resume", "g/lagging.by")
     check()
     node.run("pipeline", "rebuild", "g")
@@ -368,6 +374,29 @@ def test_a_copy_that_is_made_after_the_growth_keeps_its_keys_for_a_new_reader(no
 
 
 @not_in_gate
+def test_a_later_reader_gets_the_order_of_a_stage_that_had_lagged_or_is_refused(node: Node) -> None:
+    file = {"pipeline": "lag", "topics": {"lag.in": kept(2), "lag.out": kept(1)}}
+    file["stages"] = {"s": {"from": "lag.in", "to": "lag.out"}}
+    node.apply(file)
+    node.run("pipeline", "pause", "lag")
+    write(node, "lag.in", {key: {"id": key, "g": 0, "x": 0} for key in range(100, 60_000)}, "consistent")
+    write(node, "lag.in", thirty(1), "consistent")
+    grow(node, file, "lag.in", 5)
+    write(node, "lag.in", thirty(2), "consistent")
+    node.run("pipeline", "resume", "lag")
+    eventually(lambda: len(places(node, "lag.out")) == 59_960, "all is passed on")
+    stage = {"from": "lag.out", "read": "table", "plugins": [builtin("filter", field="g", gte=1), TOTALS], "to": "late"}
+    reader = {"pipeline": "late", "topics": {"late": kept(1)}, "stages": {"s": stage}}
+    refused(node, "did not know it as a table", "apply", node.write(reader | {"edition": 2}))
+    node.apply(reader)
+    expect(node, "late", totals([row for row in thirty(2).values() if row]))
+    node.run("pipeline", "delete", "late")
+    file["topics"]["lag.in"]["kind"] = "table"
+    node.run("apply", node.write(file), "--rebuild")
+    node.run("validate", node.write(reader | {"edition": 2}))
+
+
+@not_in_gate
 def test_readers_follow_the_partitions_that_another_client_adds(node: Node) -> None:
     parts = {"copy": {"from": "o.in", "to": "o.copy"}, "totals": TOTALS | {"from": "o.in", "to": "o.totals"}}
     topics = {"o.in": table(2), "o.copy": kept(2), "o.totals": kept(1)}
@@ -469,7 +498,7 @@ def test_readers_pass_the_cut_after_all_producers_know_the_partitions(_: Node) -
         for partition in (0, 4):
             write(node, "l.in", {99: {"id": 99, "g": 0, "x": partition}}, partition)
             time.sleep(2)
-        expect_failure(node, "l", "explain the order of its changes")
+        expect_failure(node, "l", "would not meet in one state")
     return None
 
 
@@ -485,6 +514,7 @@ def main() -> None:
             test_a_lagging_sink_ends_with_the_last_version_of_each_row,
             test_a_rebuild_gets_the_tombstones_of_moved_keys,
             test_a_copy_that_is_made_after_the_growth_keeps_its_keys_for_a_new_reader,
+            test_a_later_reader_gets_the_order_of_a_stage_that_had_lagged_or_is_refused,
             test_a_copy_stops_before_it_moves_a_key_of_an_unknown_partitioner,
             test_timestamps_do_not_order_the_versions_of_an_unknown_partitioner,
             test_the_stop_at_a_delayed_version_outlasts_a_restart,

@@ -1,7 +1,8 @@
-"""Producers that change their partitioner after the old records are gone. Plain Python computes the counts."""
+"""Keys that change their partitions, by a producer or by an edit. Plain Python computes the results."""
 
 import json
 import zlib
+from collections import Counter
 from collections.abc import Callable, Iterable
 
 from confluent_kafka import Producer, TopicPartition
@@ -12,6 +13,7 @@ from checks import PATIENCE, chosen_platforms, equal, eventually, not_in_gate, r
 from joins import PAST, builtin, kept
 from node import Node
 from platforms import Cluster, Workers
+from sql_lifecycle import refused
 from table_edges import expect
 
 PARTITIONS = 3
@@ -124,12 +126,155 @@ def test_a_key_that_a_filter_drops_may_be_anywhere(node: Node) -> None:
     equal(30, len(node.records("chain.out")))
 
 
+@not_in_gate
+def test_two_partitions_that_get_a_key_at_once_do_not_both_count_it(node: Node) -> None:
+    apply(node, "race", {"plugins": [builtin("filter", field="g", equals=1), COUNT], "parallelism": PARTITIONS})
+    send(node, "race.in", range(30), own)
+    expect(node, "race.out", {str(key): {"n": 1} for key in range(30)})
+    producer = Producer({"bootstrap.servers": node.bootstrap, "linger.ms": 100})
+    for partition in range(PARTITIONS):
+        producer.produce("race.in", json.dumps({"g": 1}), "99", partition)
+    assert producer.flush(PATIENCE) == 0
+    expect_stop(node, "race", 99)
+    assert [key for key, _ in node.records("race.out")].count("99") <= 1
+
+
+def places(node: Node, topic: str) -> Counter[str]:
+    """Returns the number of partitions that have each key."""
+    lines = node.run("consume", "-t", topic, "--from", "beginning", "--until-end", "-f", "%k %p\n").splitlines()
+    return Counter(line.split()[0] for line in set(lines))
+
+
+def expect_reason(node: Node, reason: str) -> None:
+    def said() -> str:
+        return "".join(log.read_text() for log in node.directory.glob("log*")) + node.attempt("status").stdout
+
+    eventually(lambda: reason in said(), reason)
+
+
+@not_in_gate
+def test_a_result_keeps_its_partition_when_its_stage_gets_a_by_or_loses_it(node: Node) -> None:
+    def check(times: int) -> None:
+        expect(node, "by.out", {str(key): {"n": times} for key in range(30)})
+        expect(node, "by.all", {"": {"rows": 30, "n": 30 * times}})
+        equal({1}, set(places(node, "by.out").values()))
+
+    def rebuild(partitions: int, **by: str) -> None:
+        file["topics"]["by.in"] = kept(partitions)
+        file["stages"]["s"] = COUNT | {"from": "by.in", "to": "by.out"} | by
+        node.run("apply", node.write(file), "--rebuild")
+
+    total = builtin("aggregate", by=[], values={"rows": "count", "n": {"sum": "n"}})
+    topics = {"by.in": kept(PARTITIONS), "by.out": kept(PARTITIONS) | {"kind": "table"}, "by.all": kept(1)}
+    stages = {"s": COUNT | {"from": "by.in", "to": "by.out"}, "all": total | {"from": "by.out", "to": "by.all"}}
+    file: Row = {"pipeline": "by", "topics": topics, "stages": stages}
+    node.apply(file)
+    for times, by in enumerate(({"by": "$key"}, {}), 1):
+        send(node, "by.in", range(30), crc32)
+        check(times)
+        rebuild(PARTITIONS, **by)
+    node.run("topic", "alter", "by.in", "--partitions", "5")
+    send(node, "by.in", range(30), lambda key: zlib.crc32(str(key).encode()) % 5)
+    expect_reason(node, "apply the file with --rebuild")
+    rebuild(5, by="$key")
+    check(3)
+
+
+@not_in_gate
+def test_a_by_is_refused_if_the_results_of_an_unknown_partitioner_would_move(node: Node) -> None:
+    file: Row = {"pipeline": "stay", "topics": {"stay.in": kept(PARTITIONS), "stay.out": kept(PARTITIONS)}}
+    file["stages"] = {"s": COUNT | {"from": "stay.in", "to": "stay.out"}}
+    node.apply(file)
+    send(node, "stay.in", range(30), own)
+    expect(node, "stay.out", {str(key): {"n": 1} for key in range(30)})
+    file["stages"]["s"]["by"] = "$key"
+    refused(node, "their old rows would stay", "apply", node.write(file), "--rebuild")
+    file["topics"]["stay.new"] = kept(PARTITIONS)
+    file["stages"]["s"]["to"] = "stay.new"
+    node.run("apply", node.write(file), "--rebuild")
+    send(node, "stay.in", range(30), crc32)
+    expect(node, "stay.new", {str(key): {"n": 2} for key in range(30)})
+
+
+@not_in_gate
+def test_a_copy_follows_a_new_partitioner_only_while_the_order_is_known(node: Node) -> None:
+    topics = {"rows.in": kept(PARTITIONS) | {"kind": "table"}, "rows.one": kept(1), "rows.same": kept(PARTITIONS)}
+    stages = {name: {"from": "rows.in", "to": f"rows.{name}"} for name in ("one", "same")}
+    node.apply({"pipeline": "rows", "topics": topics, "stages": stages})
+    for group, place in enumerate((crc32, beside(crc32))):
+        send(node, "rows.in", range(300), place, group)
+        expect(node, "rows.one", {str(key): {"g": group} for key in range(300)})
+    node.run("pipeline", "pause", "rows/one")
+    # The newer version fits the first partitioner again.
+    send(node, "rows.in", [7], beside(beside(crc32)), 2)
+    send(node, "rows.in", [7], crc32, 3)
+    node.stop()
+    node.start()
+    node.run("pipeline", "resume", "rows/one")
+    expect_reason(node, "the versions of a row have no order")
+    assert {"g": 2} not in [json.loads(row) for _, row in node.records("rows.one")]
+    until_equal(lambda: len(node.records("rows.same")), 602, "a copy with the same partitions continues")
+
+
+@not_in_gate
+def test_a_join_and_a_query_stop_although_they_read_the_tombstone_first(node: Node) -> None:
+    table = kept(PARTITIONS) | {"kind": "table", "columns": "g int"}
+    join = builtin("join", topics={"a": "@.in", "b": "@.none"}, unmatched="a") | {"from": ["@.in", "@.none"]}
+    for name, stage in (("joined", join), ("asked", {"sql": "SELECT g, count(*) AS n FROM @.in GROUP BY g"})):
+        file = {"pipeline": name, "topics": {"@.in": table, "@.none": table, "@.out": kept(1)}}
+        file["stages"] = {"s": stage | {"to": "@.out"}}
+        node.run("topic", "create", f"{name}.in", "--partitions", str(PARTITIONS), "--config", "retention.ms=-1")
+        producer = Producer({"bootstrap.servers": node.bootstrap})
+        producer.produce(f"{name}.in", json.dumps({"g": 1}), "7", 2, timestamp=PAST)
+        producer.produce(f"{name}.in", None, "7", 0, timestamp=PAST + 1)
+        assert producer.flush(PATIENCE) == 0
+        node.apply(json.loads(json.dumps(file).replace("@", name)))
+        expect_reason(node, f"of {name}.in")
+        expect_reason(node, "the versions of a row have no order")
+        equal([], node.records(f"{name}.out"))
+
+
+@not_in_gate
+def test_a_partitioned_lookup_stops_at_a_row_behind_a_large_table(node: Node) -> None:
+    stage = builtin("enrich", table="t") | {"tables": {"t": {"topic": "look.t", "partitioned": True}}}
+    topics = {name: kept(PARTITIONS) for name in ("look.in", "look.out", "look.t")}
+    node.apply({"pipeline": "look", "topics": topics, "stages": {"s": stage | {"from": "look.in", "to": "look.out"}}})
+    send(node, "look.t", range(90_000), crc32)
+    send(node, "look.in", [89_999], crc32, 5)
+    expect(node, "look.out", {"89999": {"g": 5, "t": {"g": 1}}})
+    send(node, "look.t", [89_999], beside(crc32), 2)
+    send(node, "look.in", [89_999], crc32, 6)
+    expect_reason(node, "is not partitioned like the input")
+    equal(1, len(node.records("look.out")))
+
+
+@not_in_gate
+def test_an_update_in_another_partition_of_one_of_two_large_inputs_is_noticed(node: Node) -> None:
+    compacted = {"partitions": PARTITIONS, "config": {"cleanup.policy": "compact"}}
+    stage = builtin("aggregate", by="g", emit="batch", values={"n": "count"}) | {"from": ["two.a", "two.b"]}
+    topics = {"two.a": compacted, "two.b": compacted, "two.out": kept(1)}
+    node.apply({"pipeline": "two", "topics": topics, "stages": {"s": stage | {"to": "two.out"}}})
+    send(node, "two.a", range(90_000), own)
+    send(node, "two.b", range(10), beside(own))
+    expect(node, "two.out", {"1": {"g": 1, "n": 90_010}})
+    send(node, "two.a", [89_999], beside(own))
+    expect_reason(node, "of two.a")
+    expect(node, "two.out", {"1": {"g": 1, "n": 90_010}})
+
+
 def main() -> None:
     tests = [
         test_a_key_of_an_unknown_partitioner_keeps_its_partition_without_its_records,
         test_each_key_of_a_large_table_is_checked,
         test_a_known_partitioner_is_stored_with_the_state,
         test_a_key_that_a_filter_drops_may_be_anywhere,
+        test_two_partitions_that_get_a_key_at_once_do_not_both_count_it,
+        test_a_result_keeps_its_partition_when_its_stage_gets_a_by_or_loses_it,
+        test_a_by_is_refused_if_the_results_of_an_unknown_partitioner_would_move,
+        test_a_copy_follows_a_new_partitioner_only_while_the_order_is_known,
+        test_a_join_and_a_query_stop_although_they_read_the_tombstone_first,
+        test_a_partitioned_lookup_stops_at_a_row_behind_a_large_table,
+        test_an_update_in_another_partition_of_one_of_two_large_inputs_is_noticed,
     ]
     for platform in chosen_platforms():
         print(f"on {platform}", flush=True)

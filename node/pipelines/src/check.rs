@@ -12,6 +12,7 @@ pub(crate) mod duplicates;
 mod earlier_drops;
 mod feeds;
 pub(crate) mod known_topics;
+mod later_readers;
 mod legacy;
 pub(crate) mod level;
 pub(crate) mod losses;
@@ -213,6 +214,7 @@ impl Checker {
             for update in checked.topics.updates() {
                 of_topics.extend(update.check(&self.node, &snapshot, &spec, pipeline).await);
             }
+            of_topics.extend(later_readers::check(&snapshot, &spec));
         }
         add_problems(&mut checked.validated, of_topics);
         Ok(checked)

@@ -257,6 +257,15 @@ impl Flows for NodeFlows {
         })
     }
 
+    fn committed<'a>(&'a self, group: &'a str, topic: &'a str) -> BoxFuture<'a, Result<Vec<i64>, String>> {
+        self.with_node_runtime(async move {
+            let partitions = partitions_of(&self.documents.snapshot(), [topic]);
+            let offsets = retry(NOTES_TIME_MAX, || self.offsets(group, &partitions)).await;
+            let offsets = offsets.map_err(|error| error.to_port_error().to_string())?;
+            Ok(partitions.iter().map(|of| offsets.get(of).map_or(0, |(offset, _)| *offset)).collect())
+        })
+    }
+
     fn note_caught_up<'a>(
         &'a self,
         pipeline: &'a str,

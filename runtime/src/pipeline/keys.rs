@@ -6,7 +6,7 @@ use std::time::Duration;
 use millstream_description::{Groups, Keys, Takes};
 
 use super::flow::fills_table;
-use super::ordered::{can_order_for_others, copied_rows, ordered_rows, shuffles_rows_at};
+use super::ordered::{can_order_for_others, checked_rows, copied_rows, ordered_rows, shuffles_rows_at};
 use crate::partitioner::fnv1a;
 use crate::stage::{Deletes, KeyUse, PieceUse};
 use crate::state::CheckedKeys;
@@ -46,6 +46,8 @@ pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
     keys.feeds_copy = stage.reading.stated.is_none() && feeds_copy(spec, stage, &mut BTreeSet::new());
     keys.copied_rows = copied_rows(spec, stage).filter(|_| keys.is_planned);
     keys.ordered_rows = ordered_rows(&[], spec, stage);
+    keys.checks_all_keys = keys.is_planned && !stage.reading.rules.is_legacy();
+    keys.checked_rows = checked_rows(spec, stage, &keys);
     keys.can_order_for_others = can_order_for_others(spec, stage);
     keys.shuffles_rows_at = shuffles_rows_at(stage);
     keys.deleting_plugins = match stage.reading.is_regrouped {

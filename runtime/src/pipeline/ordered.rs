@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 
 use millstream_description::{Kind, Takes};
+use millstream_planner::pipeline::order::bits;
 use millstream_planner::pipeline::plan::writes;
 use millstream_planner::pipeline::spec::{PipelineSpec, Repartition, StageDefinition};
 
 use crate::batch::Position;
 use crate::growth::CopiedRows;
+use crate::stage::KeyUse;
+use crate::state::CheckedRows;
 
 /// Returns the records of a part's input whose order it keeps across [cuts](crate::growth). `all` are the pipelines that may
 /// read its outputs, apart from its own.
@@ -30,8 +33,37 @@ pub fn ordered_rows(
     Search { parts, seen: Vec::new(), ends_at_shuffles: true }.rows(stage)
 }
 
-/// Returns the topics whose records these pipelines pass on to a topic, without knowing that their order matters.
-pub fn unordered_inputs_before<'a>(all: &'a [PipelineSpec], topic: &'a str) -> BTreeSet<&'a str> {
+/// Returns the inputs in which a part needs all versions of a row in one partition. `keys` has its other checks.
+pub(super) fn checked_rows(
+    spec: &PipelineSpec,
+    stage: &StageDefinition,
+    keys: &KeyUse,
+) -> Option<CheckedRows> {
+    let plan = spec.plan.as_deref().filter(|plan| !plan.rules_of(stage.name_in_file()).is_legacy())?;
+    // The ledger of a state with one input is checked instead.
+    if stage.shuffle_input().is_some() || (keys.checked_keys.is_some() && stage.from.len() == 1) {
+        return None;
+    }
+    if stage.checks_inserts() {
+        return Some(CheckedRows { rows: CopiedRows::All, inputs: keys.only_inserts, stores_rows: true });
+    }
+    let rows = keys.ordered_rows.or(keys.copied_rows.filter(|_| stage.queue.is_some()))?;
+    // The keys of other records need not be those of the sink's rows, and in the first edition they could be anywhere.
+    let takes_all = rows == CopiedRows::Captured
+        || stage.reads_rows()
+        || (stage.runner.is_some() && (spec.edition > 1 || stage.queue.is_some()));
+    let is_table = |topic: &str| plan.keeps_rows(topic) || plan.kind_of(topic) == Some("table");
+    let inputs = bits(stage.from.iter().map(|(topic, _)| takes_all || is_table(topic)));
+    Some(CheckedRows { rows, inputs, stores_rows: stage.queue.is_some() || keys.checked_keys.is_some() })
+}
+
+/// Returns the topics whose records these pipelines pass on to a topic, without knowing that their order matters. They know the
+/// `readers`.
+pub fn unordered_inputs_before<'a>(
+    all: &'a [PipelineSpec],
+    readers: &[PipelineSpec],
+    topic: &'a str,
+) -> BTreeSet<&'a str> {
     let (mut unordered, mut seen, mut open) = (BTreeSet::new(), BTreeSet::new(), vec![topic]);
     while let Some(topic) = open.pop() {
         for (spec, stage) in all.iter().flat_map(|spec| spec.stages.iter().map(move |stage| (spec, stage))) {
@@ -40,7 +72,7 @@ pub fn unordered_inputs_before<'a>(all: &'a [PipelineSpec], topic: &'a str) -> B
             }
             let inputs = stage.from.iter().map(|(input, _)| input.as_str());
             open.extend(inputs.clone().filter(|input| seen.insert(*input)));
-            if stage.shuffle_input().is_none() && ordered_rows(&[], spec, stage).is_none() {
+            if stage.shuffle_input().is_none() && ordered_rows(readers, spec, stage).is_none() {
                 unordered.extend(inputs);
             }
         }

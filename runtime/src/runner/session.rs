@@ -388,8 +388,8 @@ impl Session {
         }
     }
 
-    /// Stops the instance of a source that keeps positions, because it does not know any more which of its messages are
-    /// written. The next one learns it from the saved position.
+    /// Stops the instance, because it has lost its place: a source that keeps positions does not know any more which of its
+    /// messages are written. The next one begins at the saved position, or at the committed offsets.
     fn start_again(&mut self, reason: String) -> SessionError {
         self.output.forget();
         self.restart.get_or_insert(reason);

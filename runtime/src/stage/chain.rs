@@ -37,7 +37,8 @@ use crate::plugin::{
 };
 use crate::stage::{Numbering, has_bit};
 use crate::state::{
-    KeyCheck, KeyPlaces, PartitionState, StageStates, StateCall, StateChanges, StateError, timers_of,
+    Admission, KeyCheck, KeyPlaces, PartitionState, StageStates, StateCall, StateChanges, StateError,
+    timers_of,
 };
 use crate::time::TimeField;
 
@@ -75,6 +76,8 @@ pub(crate) struct Chain {
     states: Option<(usize, Arc<StageStates>)>,
     key_check: Option<Arc<KeyCheck>>,
     key_places: Option<Arc<KeyPlaces>>,
+    /// True if the last batch has only failed because the claims of its keys must be committed first.
+    pub(super) has_open_claims: bool,
     phases: Option<phases::Phases>,
     /// The changes of the last batch, until it is appended.
     pub(super) changes: Option<StateChanges>,
@@ -246,6 +249,7 @@ impl Chain {
             states: with_state.zip(shared.states.clone()),
             key_check: shared.key_check.clone(),
             key_places: shared.key_places.clone(),
+            has_open_claims: false,
             phases: phases::Phases::of(shared),
             changes: None,
             record_calls: CallSize::default(),
@@ -395,7 +399,8 @@ impl Chain {
             link.lines.begin(current);
             let states = self.states.as_ref().filter(|(with_state, _)| *with_state == index);
             if let Some((_, states)) = states {
-                let state = checked_state(states, self.key_places.as_deref(), input, current).await;
+                let places = (self.key_places.as_deref(), &mut self.has_open_claims);
+                let state = checked_state(states, places, input, current).await;
                 let state = state.map_err(|error| (index, error))?;
                 if let Err(error) = link.instance.check_formats(&state.formats()) {
                     return Err((index, PluginError::Stop(error.to_string())));
@@ -418,7 +423,7 @@ impl Chain {
             let stop = |reason| (index, PluginError::Stop(reason));
             if states.is_some() {
                 if let (Some(check), Some(changes)) = (&self.key_check, &changes) {
-                    check.check(current, changes).await.map_err(stop)?;
+                    check.check(current, changes).await.map_err(|error| (index, failure_of(error)))?;
                     check.check_merged(input, current).await.map_err(stop)?;
                 }
                 self.changes = changes;
@@ -515,17 +520,27 @@ pub(super) fn lineage(input: &InputBatch, index: u32) -> Lineage {
 /// Returns the state of a batch's partition, if the keys of its records belong there.
 async fn checked_state(
     states: &StageStates,
-    places: Option<&KeyPlaces>,
+    (places, has_open_claims): (Option<&KeyPlaces>, &mut bool),
     input: &InputBatch,
     current: &InputBatch,
 ) -> Result<Arc<PartitionState>, PluginError> {
     let closed = || PluginError::State { reason: format!("partition {} is not open", input.partition) };
     let state = states.of(input.partition).ok_or_else(closed)?;
     let Some(places) = places else { return Ok(state) };
-    match places.check(input, current, &state).await {
-        Ok(()) => Ok(state),
-        Err(StateError::Fatal(reason)) => Err(PluginError::Stop(reason)),
-        Err(error) => Err(PluginError::State { reason: error.to_string() }),
+    *has_open_claims =
+        places.check(input, current, &state).await.map_err(failure_of)? == Admission::AfterCommit;
+    match *has_open_claims {
+        true => {
+            Err(PluginError::State { reason: "the partitions of new keys are not committed yet".to_owned() })
+        }
+        false => Ok(state),
+    }
+}
+
+fn failure_of(error: StateError) -> PluginError {
+    match error {
+        StateError::Fatal(reason) => PluginError::Stop(reason),
+        error => PluginError::State { reason: error.to_string() },
     }
 }
 

@@ -130,9 +130,13 @@ pub struct KeyUse {
     pub has_state_by_key: bool,
     /// Set if the partition of each key that reaches that state is checked.
     pub checked_keys: Option<crate::state::CheckedKeys>,
+    /// Set if it stops at a row whose versions are in two partitions of an input.
+    pub checked_rows: Option<crate::state::CheckedRows>,
+    /// True if it has the current rules, which check each key and no sample.
+    pub checks_all_keys: bool,
     /// The `edition` of its pipeline's file, unless that is the first.
     pub edition: Option<u8>,
-    /// Places the outputs. The writer of a repartition topic has that of the producers if its reader had state before.
+    /// Places the outputs. It is that of the producers if a state or a table had their partitions before the stage's last edit.
     pub partitioner: Partitioner,
     /// The most records of a call, if a plugin needs so long for each that a large batch would exceed its time limit.
     pub call_records_max: Option<usize>,
@@ -344,6 +348,13 @@ impl StageSpec {
         check
     }
 
+    /// Returns the check of an input's rows, if it has one.
+    pub(crate) fn checked_rows_of(&self, input: &str) -> Option<crate::state::CheckedRows> {
+        let is_checked =
+            |inputs| self.from.iter().position(|of| **of == *input).is_some_and(|at| has_bit(inputs, at));
+        self.keys.checked_rows.filter(|checked| is_checked(checked.inputs))
+    }
+
     /// Creates a check for each input from which the stage takes only inserts.
     pub(super) fn insert_checks(&self, backend: &StateBackend, clock: &SharedClock) -> Vec<InsertCheck> {
         let inputs = self.from.iter().enumerate().filter(|(at, _)| has_bit(self.keys.only_inserts, *at));
@@ -354,7 +365,11 @@ impl StageSpec {
             false => Protects::Outputs,
         };
         let has_exact_places = self.keys.checked_keys.is_some() && self.from.len() == 1;
-        inputs.map(|input| InsertCheck::new(backend, clock, input, protects, has_exact_places)).collect()
+        let check = |input: Changelog| {
+            let has_split_keys = self.checked_rows_of(&input.topic).is_some();
+            InsertCheck::new(backend, clock, input, protects, has_exact_places, has_split_keys)
+        };
+        inputs.map(check).collect()
     }
 
     fn principal(&self, plugin: Option<&StagePlugin>) -> String {

@@ -20,6 +20,7 @@ use super::shadow::Feeds;
 use super::spec::{StagePlugin, StageSpec, plugin_principal};
 use super::task::event_time::EventTime;
 use super::worker::unit::UnitCounts;
+use crate::batch::InputBatch;
 use crate::batch::Position;
 use crate::clock::SharedClock;
 use crate::environment::Environment;
@@ -29,7 +30,9 @@ use crate::plugin::{
     Capabilities, CpuAccount, CpuAccounts, InstanceConfig, LineOrigin, PipelinePrefixes, PluginError,
     PluginLog, PluginLogs, PluginMetrics, PluginUsage,
 };
-use crate::state::{InsertCheck, KeyCheck, KeyPlaces, RowOrder, StageStates, StateBackend};
+use crate::state::{
+    InsertCheck, KeyCheck, KeyPlaces, RowOrder, SplitKeys, StageStates, StateBackend, StateError,
+};
 use crate::time::Flows;
 
 /// The state of a stage.
@@ -172,7 +175,8 @@ pub(crate) struct StageShared {
     pub(crate) key_check: Option<Arc<KeyCheck>>,
     pub(crate) key_places: Option<Arc<KeyPlaces>>,
     pub(crate) insert_checks: Vec<InsertCheck>,
-    pub(crate) row_order: Option<Arc<RowOrder>>,
+    row_order: Option<RowOrder>,
+    split_keys: Option<Arc<SplitKeys>>,
     /// By their number of partitions, the partitioner of the outputs whose input has got more. It is locked during a search.
     pub(super) copy_partitioners: tokio::sync::Mutex<BTreeMap<i32, Option<Partitioner>>>,
     /// True once a plugin that spares captured changes has got one.
@@ -243,6 +247,7 @@ impl StageShared {
             key_places: None,
             insert_checks: Vec::new(),
             row_order: None,
+            split_keys: None,
             copy_partitioners: tokio::sync::Mutex::default(),
             has_captured: Arc::default(),
             backend: None,
@@ -267,18 +272,20 @@ impl StageShared {
     /// Lets the stage keep state, if it needs any.
     pub(crate) fn with_state(mut self, backend: &StateBackend) -> Self {
         let cuts = self.cut_source();
-        let order =
-            |rows| Arc::new(RowOrder::new(backend.clone(), self.spec.changelog(), rows, cuts.clone()));
+        let order = |rows| RowOrder::new(backend.clone(), self.spec.changelog(), rows, cuts.clone());
         self.row_order = self.spec.keys.copied_rows.map(order);
+        let offsets = self.event_time.as_ref().map(|of| (Arc::clone(&of.flows), self.spec.group.clone()));
+        let mut split_keys = SplitKeys::new(backend.clone(), &self.spec.changelog());
+        (split_keys.offsets, split_keys.follows_cuts) = (offsets.clone(), cuts.is_some());
+        split_keys.stops_at_limit = self.spec.keys.edition.is_some();
+        self.split_keys = Some(Arc::new(split_keys));
         self.backend = Some(backend.clone());
         if self.spec.has_state() {
             let mut check = self.spec.key_check(backend, &self.clock);
-            check.offsets =
-                self.event_time.as_ref().map(|of| (Arc::clone(&of.flows), self.spec.group.clone()));
-            check.cuts = cuts;
+            (check.offsets, check.cuts) = (offsets, cuts);
+            check.split_keys = self.split_keys.clone().filter(|_| self.spec.keys.checks_all_keys);
             self.key_places = self.spec.keys.checked_keys.map(|checked| {
-                let (clock, inputs) = (Arc::clone(&self.clock), self.spec.from.clone());
-                let mut places = KeyPlaces::new(backend.clone(), clock, inputs, checked);
+                let mut places = KeyPlaces::new(backend.clone(), self.spec.from.clone(), checked);
                 (places.offsets, places.cuts) = (check.offsets.clone(), check.cuts.clone());
                 places.is_before_shuffle = check.is_before_shuffle || self.spec.keys.only_inserts != 0;
                 places.stops_at_limit = self.spec.keys.edition.is_some();
@@ -291,6 +298,15 @@ impl StageShared {
             self.states = Some(Arc::new(states));
         }
         self
+    }
+
+    /// Fails with [`StateError::Fatal`] if a record could overtake a version of its row in another partition.
+    pub(crate) async fn check_order(&self, input: &InputBatch) -> Result<(), StateError> {
+        match (self.split_keys.as_ref().zip(self.spec.checked_rows_of(&input.topic)), &self.row_order) {
+            (Some((split_keys, checked)), _) => split_keys.check_rows(input, checked).await,
+            (None, Some(order)) => order.check(input).await.map_err(StateError::Fatal),
+            (None, None) => Ok(()),
+        }
     }
 
     /// Decides the reaction to a crash of a plugin. The receiver of the event records a rollback in the plugin's
@@ -516,6 +532,7 @@ impl StageShared {
         warnings.extend(deployment.plugins.iter().filter_map(|plugin| self.call_warning(plugin)));
         warnings.extend(self.key_check.as_ref().and_then(|check| check.warning()));
         warnings.extend(self.key_places.as_ref().and_then(|places| places.warning()));
+        warnings.extend(self.split_keys.as_ref().and_then(|keys| keys.warning()));
         warnings.extend(self.insert_checks.iter().filter_map(InsertCheck::warning));
         warnings.extend(self.states.as_ref().and_then(|states| states.warning()));
         warnings

@@ -29,8 +29,8 @@ pub(crate) struct InsertCheck {
     /// Names the input's first partition, and the stage as its reader.
     input: Changelog,
     logs: Arc<dyn Changelogs>,
-    /// A key in two partitions would look new in both.
-    places: KeyCheck,
+    /// A key in two partitions would look new in both. None if the stage checks each key for that.
+    places: Option<KeyCheck>,
     protects: Protects,
 }
 
@@ -72,12 +72,18 @@ impl InsertCheck {
         input: Changelog,
         protects: Protects,
         has_exact_places: bool,
+        has_split_keys: bool,
     ) -> Self {
         let topics = vec![Arc::clone(&input.topic)];
         let mut places =
             KeyCheck::new(backend.clone(), Arc::clone(clock), topics, &[], KeysFrom::Producers, true);
         (places.is_before_shuffle, places.skips_input) = (true, has_exact_places);
-        Self { input, logs: Arc::clone(&backend.changelogs), places, protects }
+        Self {
+            input,
+            logs: Arc::clone(&backend.changelogs),
+            places: Some(places).filter(|_| !has_split_keys),
+            protects,
+        }
     }
 
     pub(crate) fn topic(&self) -> &Arc<str> {
@@ -85,7 +91,7 @@ impl InsertCheck {
     }
 
     pub(crate) fn warning(&self) -> Option<String> {
-        self.places.warning()
+        self.places.as_ref()?.warning()
     }
 
     /// Returns the changes that store the keys of a batch. Fails with [`StateError::Fatal`] if it changes a known row.
@@ -100,7 +106,9 @@ impl InsertCheck {
             rows.extend(self.row(key, value, input.offset(record)));
         }
         let keys = StateChanges::of_host(Arc::clone(state), self.new_keys(state, &rows)?);
-        self.places.check_rows(input, &keys).await.map_err(StateError::Fatal)?;
+        if let Some(places) = &self.places {
+            places.check_rows(input, &keys).await.map_err(StateError::Fatal)?;
+        }
         Ok(keys)
     }
 

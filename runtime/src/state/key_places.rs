@@ -14,15 +14,15 @@ use std::sync::{Arc, OnceLock};
 use millstream_port::{Changelog, StateError, TABLE_SEPARATOR};
 use tokio::sync::Mutex;
 
-use self::known::{KEYS_MAX, Misplaced, hash_of};
+use self::known::{Misplaced, hash_of};
 pub(super) use self::ledger::Ledger;
 use self::ledger::Scope;
 use self::survey::{Source, Survey};
 use super::local_store::StateBackend;
 use super::partition::PartitionState;
 use super::timer::timers_of;
+use super::topic_keys::{KEYS_MAX, all_offsets};
 use crate::batch::InputBatch;
-use crate::clock::SharedClock;
 use crate::partitioner::Partitioner;
 use crate::time::Flows;
 
@@ -45,10 +45,17 @@ pub enum CheckedKeys {
     AsGiven,
 }
 
+/// The result of a check that has found no key in another partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Admission {
+    Granted,
+    /// Another node may claim the same keys at this moment. The state must be committed, and the batch checked again.
+    AfterCommit,
+}
+
 /// The check of one stage. Its tasks on this node share it.
 pub(crate) struct KeyPlaces {
     backend: StateBackend,
-    clock: SharedClock,
     inputs: Vec<Arc<str>>,
     checked: CheckedKeys,
     /// True if the state comes before the stage's own shuffle, so that a `by` would not help.
@@ -64,15 +71,9 @@ pub(crate) struct KeyPlaces {
 }
 
 impl KeyPlaces {
-    pub(crate) fn new(
-        backend: StateBackend,
-        clock: SharedClock,
-        inputs: Vec<Arc<str>>,
-        checked: CheckedKeys,
-    ) -> Self {
+    pub(crate) fn new(backend: StateBackend, inputs: Vec<Arc<str>>, checked: CheckedKeys) -> Self {
         Self {
             backend,
-            clock,
             inputs,
             checked,
             is_before_shuffle: false,
@@ -95,43 +96,43 @@ impl KeyPlaces {
         read: &InputBatch,
         given: &InputBatch,
         state: &PartitionState,
-    ) -> Result<(), StateError> {
+    ) -> Result<Admission, StateError> {
         let topic = self.inputs.iter().position(|topic| *topic == read.topic);
         let first = read.records.first().filter(|_| timers_of(read).is_none());
         let (Some(topic), Some(offset)) = (topic, first.map(|first| read.offset(first))) else {
-            return Ok(());
+            return Ok(Admission::Granted);
         };
-        let Some((scope, ranges)) = self.scope_of(read, offset, state) else { return Ok(()) };
+        let Some((scope, ranges)) = self.scope_of(read, offset, state) else { return Ok(Admission::Granted) };
+        let source = self.source(state, ranges);
         if !state.ledger.lock().is_of(scope) {
             let mut survey = self.survey.lock().await;
             let known = survey.open(scope, self.inputs.len(), read.partition);
-            let ledger = Ledger::load(state, scope, &self.inputs, known)?;
+            let mut ledger = Ledger::load(state, scope, &self.inputs, known)?;
+            // Its last owner may have ended between a commit and the comparison.
+            ledger.is_unconfirmed = source.needs_commits();
             *state.ledger.lock() = ledger;
         }
-        let (keys, now) = (self.keys_of(read, given), self.clock.monotonic());
-        let due = state.ledger.lock().take_unconfirmed(now);
-        let mut new: Vec<&[u8]> = due.iter().map(Vec::as_slice).collect();
+        let keys = self.keys_of(read, given);
         {
             let mut ledger = state.ledger.lock();
             if let Some(pin) = ledger.pin() {
-                return self.check_pinned(pin, &keys, read, scope);
+                return self.check_pinned(pin, &keys, read, scope).map(|()| Admission::Granted);
             }
-            new.extend(keys.iter().copied().filter(|key| !ledger.has(hash_of(key), topic)));
-            if new.is_empty() {
+            if !ledger.is_unconfirmed && keys.iter().all(|key| ledger.owns(hash_of(key), topic)) {
                 ledger.note_position(state, &read.topic, offset);
-                return Ok(());
+                return Ok(Admission::Granted);
             }
         }
-        let source = self.source(state, ranges);
         let mut survey = self.survey.lock().await;
         survey.catch_up(&source).await?;
         let mut ledger = state.ledger.lock();
         if let Some(pin) = survey.known.pin {
             self.check_pinned(pin, &keys, read, scope)?;
-            return ledger.store_pin(state, pin);
+            return ledger.store_pin(state, pin).map(|()| Admission::Granted);
         }
-        let mut claims = Vec::with_capacity(new.len());
-        for key in new {
+        ledger.confirm(&survey.known);
+        let mut claims = Vec::new();
+        for key in keys.into_iter().filter(|key| !ledger.owns(hash_of(key), topic)) {
             let is_claimed = ledger.has_in_any_topic(hash_of(key));
             match survey.known.admit(key, topic, read.partition, is_claimed) {
                 Ok(true) => claims.push(key),
@@ -139,11 +140,10 @@ impl KeyPlaces {
                 Err(other) => return Err(self.failure(key, read, other, scope)),
             }
         }
-        // Without the input, another node may have claimed a key in a commit that is still on its way.
-        let unconfirmed_since = (!source.reads_input && !source.is_alone).then_some(now);
-        ledger.claim(state, (topic, &read.topic), &claims, unconfirmed_since);
+        ledger.claim(state, (topic, &read.topic), &claims);
         ledger.note_position(state, &read.topic, offset);
-        Ok(())
+        ledger.is_unconfirmed = source.needs_commits() && !claims.is_empty();
+        Ok(if ledger.is_unconfirmed { Admission::AfterCommit } else { Admission::Granted })
     }
 
     fn keys_of<'a>(&self, read: &'a InputBatch, given: &'a InputBatch) -> Vec<&'a [u8]> {
@@ -168,24 +168,19 @@ impl KeyPlaces {
         state: &PartitionState,
     ) -> Option<(Scope, Vec<Range<i64>>)> {
         let (scope, ranges) = match self.cuts.as_ref().filter(|flows| flows.has_moved_keys(&read.topic)) {
-            // Each input has cuts of its own, and a ledger has only one scope.
+            // Each input has cuts of its own, and a ledger has only one scope. `SplitKeys` checks them.
             Some(_) if self.inputs.len() > 1 => return None,
             Some(flows) => {
                 let cuts = flows.cuts(&read.topic)?;
-                let phase =
-                    Some(cuts.phase_of(read.partition, offset)).filter(|phase| cuts.is_settled(*phase))?;
-                let partitions = match cuts.before(phase) {
-                    Some(cut) => cut.partitions,
-                    None => i32::try_from(cuts.0.first()?.ends.len()).ok()?,
-                };
-                let range = |at| cuts.before(phase).map_or(0, |cut| cut.end_of(at))..cuts.end_of(phase, at);
-                (Scope { phase, partitions }, (0..partitions).map(range).collect())
+                let phase = cuts.phase_of(read.partition, offset);
+                let ranges = cuts.settled_ranges(phase)?;
+                (Scope { phase, partitions: i32::try_from(ranges.len()).ok()? }, ranges)
             }
             None => {
                 let partitions = self.backend.placement.partitions(state.topic())?;
                 // An input with another number of partitions stops the stage with another remedy.
                 self.backend.placement.partitions(&read.topic).filter(|count| *count == partitions)?;
-                (Scope { phase: 0, partitions }, (0..partitions).map(|_| 0..i64::MAX).collect())
+                (Scope { phase: 0, partitions }, all_offsets(partitions))
             }
         };
         (scope.partitions > read.partition.max(1)).then_some((scope, ranges))

@@ -1,6 +1,5 @@
 //! Guesses from samples whether equal keys meet, where [the exact check](super::key_places) does not apply: in parts with the
-//! legacy rules, for plugins that don't describe their groups, in partitioned tables, and in a stage that takes only inserts
-//! from one of several inputs.
+//! legacy rules, and for plugins that don't describe their groups.
 
 mod key_check;
 mod key_sample;

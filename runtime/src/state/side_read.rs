@@ -13,12 +13,20 @@ pub(super) const BYTES_MAX: usize = 1024 * 1024;
 pub(super) const READS_MAX: usize = 8;
 /// A stage does not wait longer for a sample of partitions that can't be read.
 pub(super) const READ_TIME_MAX: Duration = Duration::from_secs(5);
+/// After this time without an answer for keys that a stage needs, its task starts again.
+pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Default)]
 pub(super) struct Progress {
     topic_id: Option<String>,
     pub(super) next_offset: i64,
     pub(super) bytes: usize,
+}
+
+impl Progress {
+    pub(super) fn from_offset(next_offset: i64) -> Self {
+        Self { next_offset, ..Self::default() }
+    }
 }
 
 /// The records that a partition has got since the last update.
@@ -35,8 +43,8 @@ impl News {
     }
 
     /// Passes each record with its timestamp. Batches that can't be read are left to the stage, which reports them.
-    pub(super) fn for_each(&self, each: impl FnMut(&Record<'_>, i64)) {
-        self.for_each_before(i64::MAX, each);
+    pub(super) fn for_each(&self, mut each: impl FnMut(&Record<'_>, i64)) {
+        self.for_each_at(i64::MAX, |record, _, timestamp| each(record, timestamp));
     }
 
     /// True if records from this offset on were deleted before they were read.
@@ -44,12 +52,13 @@ impl News {
         self.from > asked || self.parts.iter().any(|part| part.has_gaps)
     }
 
-    pub(super) fn for_each_before(&self, end: i64, mut each: impl FnMut(&Record<'_>, i64)) {
+    /// Passes each record before `end` with its offset and its timestamp.
+    pub(super) fn for_each_at(&self, end: i64, mut each: impl FnMut(&Record<'_>, i64, i64)) {
         for batch in self.batches().filter(|batch| !batch.is_control()) {
             let Ok(section) = batch.uncompressed_records(UNCOMPRESSED_BYTES_MAX) else { continue };
             let records = RecordIter::new(&section).map_while(Result::ok);
             for record in records.filter(|record| (self.from..end).contains(&batch.offset_of(record))) {
-                each(&record, batch.timestamp_of(&record));
+                each(&record, batch.offset_of(&record), batch.timestamp_of(&record));
             }
         }
     }

@@ -150,6 +150,11 @@ pub trait Flows: Send + Sync + 'static {
         partitions: &'a [(Arc<str>, i32)],
     ) -> BoxFuture<'a, Result<Vec<Option<TimeNote>>, String>>;
 
+    /// Returns the offset that a group has committed in each partition of a topic, or 0.
+    fn committed<'a>(&'a self, _group: &'a str, _topic: &'a str) -> BoxFuture<'a, Result<Vec<i64>, String>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     /// Returns the topic that has the records of an input. A build has its own for those that it writes.
     fn stored_topic(&self, input: &Arc<str>) -> Arc<str> {
         Arc::clone(input)

@@ -163,6 +163,10 @@ impl Flows for Controls {
         Box::pin(async move { self.flows.notes(group, &hidden).await })
     }
 
+    fn committed<'a>(&'a self, group: &'a str, topic: &'a str) -> BoxFuture<'a, Result<Vec<i64>, String>> {
+        self.flows.committed(group, self.layout.hidden(topic))
+    }
+
     fn stored_topic(&self, input: &Arc<str>) -> Arc<str> {
         self.hide(input)
     }

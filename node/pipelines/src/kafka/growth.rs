@@ -91,7 +91,7 @@ impl KafkaBackend {
         self.update_upstream().await;
         let others: &[PipelineSpec] = &self.upstream();
         let found: BTreeSet<&str> =
-            inputs.into_iter().flat_map(|topic| unordered_inputs_before(others, topic)).collect();
+            inputs.into_iter().flat_map(|topic| unordered_inputs_before(others, &[], topic)).collect();
         found.into_iter().map(str::to_owned).collect()
     }
 

@@ -10,6 +10,7 @@ use crate::plugin::bindings::imports::consumer;
 use crate::runner::input_queue::{Resumed, Taken, Unreadable};
 use crate::runner::port_task::Request;
 use crate::stage::{FetchedPartition, Polled, SeekTo, StageFailure, TopicPartition};
+use crate::state::StateError;
 
 /// The most partitions that one call may name.
 const PARTITIONS_MAX: usize = 10_000;
@@ -171,14 +172,24 @@ impl Session {
     }
 
     pub(super) async fn check_order(&mut self, batches: &[InputBatch]) -> Result<()> {
-        let Some(order) = self.shared.row_order.clone() else { return Ok(()) };
         for batch in batches {
-            if let Err(reason) = order.check(batch).await {
-                // Their offsets must not be committed.
-                self.queueing.iter_mut().for_each(|queueing| queueing.is_sound = false);
-                self.forget_input();
-                return Err(self.fail(StageFailure::without_batch("input", &reason)));
-            }
+            // A check that needs no wait passes also during a stop, so that the plugin can still commit.
+            let failure = tokio::select! {
+                biased;
+                checked = self.shared.check_order(batch) => match checked {
+                    Ok(()) => continue,
+                    Err(error) => Some(error),
+                },
+                () = self.stop.cancelled() => None,
+            };
+            // Their offsets must not be committed.
+            self.queueing.iter_mut().for_each(|queueing| queueing.is_sound = false);
+            self.forget_input();
+            return Err(match failure {
+                Some(StateError::Fatal(reason)) => self.fail(StageFailure::without_batch("input", &reason)),
+                Some(error) => self.start_again(error.to_string()),
+                None => SessionError::Stopping,
+            });
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 //! **Invariant**: a record is handed out only after the group has committed all records of earlier phases, and all older
 //! versions of its key. Other tasks and nodes may have those, so the port pauses the record's partition until then.
 //!
-//! The records of a topic without cuts pass at once.
+//! A stage that reads events only waits for the earlier phases. The records of a topic without cuts pass at once.
 
 mod phase;
 mod versions;
@@ -80,8 +80,11 @@ impl StageShared {
         self.spec.keys.ordered_rows.or_else(|| self.spec.keys.can_order_for_others.then(for_others)?)
     }
 
-    fn followed_cuts(&self, topic: &str) -> Option<(Cuts, CopiedRows)> {
-        Some((self.event_time.as_ref()?.flows.cuts(topic)?, self.ordered_rows()?))
+    /// Returns the cuts of an input, with the records whose versions must be compared. Without any, only the phases keep their
+    /// order, for the readers that may come later. That is not worth the end of a fused chain, which `follows` stands for.
+    fn followed_cuts(&self, topic: &str, follows: bool) -> Option<(Cuts, Option<CopiedRows>)> {
+        let (cuts, rows) = (self.event_time.as_ref()?.flows.cuts(topic)?, self.ordered_rows());
+        (rows.is_some() || !(follows || self.spec.keys.is_in_build)).then_some((cuts, rows))
     }
 }
 
@@ -98,7 +101,7 @@ impl PortFactory for OrderedPorts {
                 format!("{}{TABLE_SEPARATOR}{TABLE_SEPARATOR}{}", reader.of.stage, request.task);
             if let Some(chain) = &mut request.chain {
                 chain.follows &=
-                    request.from.iter().all(|topic| reader.shared.followed_cuts(topic).is_none());
+                    request.from.iter().all(|topic| reader.shared.followed_cuts(topic, true).is_none());
             }
             let follows = request.chain.is_some_and(|chain| chain.follows);
             let port = self.ports.open(request).await?;
@@ -138,7 +141,7 @@ impl OrderedPort {
         topics.dedup();
         let grown: Vec<_> = topics
             .into_iter()
-            .filter_map(|topic| Some((self.reader.shared.followed_cuts(&topic)?, topic)))
+            .filter_map(|topic| Some((self.reader.shared.followed_cuts(&topic, self.follows)?, topic)))
             .collect();
         if grown.is_empty() && self.held.lock().partitions.is_empty() {
             return Ok(polled);
@@ -168,7 +171,7 @@ impl OrderedPort {
     async fn find_limits(
         &self,
         topic: &Arc<str>,
-        (cuts, rows): &(Cuts, CopiedRows),
+        (cuts, rows): &(Cuts, Option<CopiedRows>),
         phases: &mut BTreeMap<Arc<str>, Phase>,
         limits: &mut BTreeMap<TopicPartition, i64>,
     ) -> Result<bool, PortError> {
@@ -182,9 +185,11 @@ impl OrderedPort {
         }
         let Reader { backend, of, shared } = &self.reader;
         let of = Changelog { topic: Arc::clone(topic), ..of.clone() };
-        let source = Source { changelogs: Arc::clone(&backend.changelogs), of, rows: *rows };
+        // No key moves in a settled phase. `SplitKeys` checks that.
+        let rows = rows.filter(|_| !cuts.is_settled(number));
+        let source = Source { changelogs: Arc::clone(&backend.changelogs), of, rows };
         let mut has_moved = false;
-        if !phase.is_full(cuts) {
+        if number > 0 && (rows.is_some() || !phase.has_begun) {
             let numbers = Vec::from_iter(0..self.partitions(topic, cuts).await?);
             let all = numbers.iter().map(|&partition| TopicPartition { topic: Arc::clone(topic), partition });
             let commits = self.port.last_commits(&Vec::from_iter(all)).await?;
@@ -192,8 +197,10 @@ impl OrderedPort {
             if !phase.follow(&source, cuts, &offsets).await? {
                 return Ok(false);
             }
-            let ends = source.changelogs.ends(&source.of, &numbers).await?.offsets;
-            has_moved = phase.advance(&source, cuts, ends, shared.clock.monotonic()).await?;
+            if rows.is_some() {
+                let ends = source.changelogs.ends(&source.of, &numbers).await?.offsets;
+                has_moved = phase.advance(&source, cuts, ends, shared.clock.monotonic()).await?;
+            }
         }
         let held = self.held.lock();
         for (partition, held) in

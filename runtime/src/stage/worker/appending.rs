@@ -104,7 +104,7 @@ impl BatchProcessor {
     }
 
     /// A task learns of added partitions after the cut. Until then, it would keep a moved row in the wrong partition.
-    fn input_partitions(&self, input: &InputBatch) -> i32 {
+    pub(super) fn input_partitions(&self, input: &InputBatch) -> i32 {
         match self.copying {
             Copying::Stays => self.topology.partitions_behind(input),
             Copying::StaysWith(count) => count,

@@ -105,6 +105,35 @@ impl BatchProcessor {
         &mut self,
         input: &InputBatch,
     ) -> Result<Option<Result<(), (usize, PluginError)>>, Halt> {
+        loop {
+            let mapped = self.map_once(input).await?;
+            if !self.commit_claims(input).await? {
+                return Ok(mapped);
+            }
+        }
+    }
+
+    /// Returns true if the records must be mapped again, because their keys had to be committed first.
+    pub(super) async fn commit_claims(&mut self, input: &InputBatch) -> Result<bool, Halt> {
+        if !std::mem::take(&mut self.chains.of_mut(input.partition).has_open_claims) {
+            return Ok(false);
+        }
+        let Some((state, first)) = self.state_of(input.partition).zip(input.records.first()) else {
+            return Ok(false);
+        };
+        self.unit.include(&state);
+        // An offset lets the group refuse the commit from a former owner.
+        self.move_to(&self.reading.clone(), input.offset(first));
+        self.send_unit(None).await;
+        let committed = self.unit.until_due(Duration::ZERO, self.shared.clock.wall_ms());
+        self.finish.run_until_cancelled(committed).await.ok_or(Halt::Asked)?;
+        Ok(true)
+    }
+
+    async fn map_once(
+        &mut self,
+        input: &InputBatch,
+    ) -> Result<Option<Result<(), (usize, PluginError)>>, Halt> {
         // A tap shows the whole output of each record.
         let stays_whole = self.shared.taps.is_open()
             || self.originals.may_expire(&self.shared.spec, self.shared.clock.monotonic());

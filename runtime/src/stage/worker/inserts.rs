@@ -10,7 +10,7 @@ use crate::batch::InputBatch;
 use crate::stage::has_bit;
 use crate::stage::narrowing::reader::picked;
 use crate::stage::status::StageFailure;
-use crate::state::StateChanges;
+use crate::state::{Admission, StateChanges};
 
 impl BatchProcessor {
     /// Stores the keys of a batch that begins at `position`, and returns its new rows. Fails at a change of a known row.
@@ -33,7 +33,8 @@ impl BatchProcessor {
             return Err(Halt::NoRoom(format!("the state of partition {} is not open", input.partition)));
         };
         if let Some(places) = shared.key_places.as_ref().filter(|_| shared.spec.from.len() == 1) {
-            places.check(&input, &input, &state).await.map_err(halt)?;
+            let admission = places.check(&input, &input, &state).await.map_err(halt)?;
+            assert_eq!(admission, Admission::Granted, "the input shows all keys of such a stage");
         }
         let keys = check.check(&state, &input).await.map_err(halt)?;
         let keys = self.with_room(input.partition, keys).await?;

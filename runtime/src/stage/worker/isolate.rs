@@ -34,9 +34,7 @@ impl BatchProcessor {
             let part = input.slice(records.clone());
             self.pay(input.partition).await?;
             let mapped = match &failed_row {
-                Some(rejections) => {
-                    self.chains.of_mut(input.partition).transform_failed(&part, rejections).await
-                }
+                Some(rejections) => self.map_failed(&part, rejections).await?,
                 None => self.map(&part).await?.ok_or_else(calls_given_up)?,
             };
             let Err((plugin, error)) = mapped else {
@@ -90,6 +88,20 @@ impl BatchProcessor {
             self.end_part(input, &records, &part, rejected).await;
         }
         Ok(())
+    }
+
+    /// Maps a tombstone in the place of a row.
+    async fn map_failed(
+        &mut self,
+        row: &InputBatch,
+        rejections: &[Rejection],
+    ) -> Result<Result<(), (usize, PluginError)>, Halt> {
+        loop {
+            let mapped = self.chains.of_mut(row.partition).transform_failed(row, rejections).await;
+            if !self.commit_claims(row).await? {
+                return Ok(mapped);
+            }
+        }
     }
 
     /// Rejects a part that can't be halved.

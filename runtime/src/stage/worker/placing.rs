@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millstream_port::StateError;
+
 use super::processor::{BatchProcessor, Halt};
 use crate::batch::InputBatch;
 use crate::growth::Cut;
@@ -83,6 +85,25 @@ impl BatchProcessor {
                     .await?
                 }
             }
+        }
+    }
+
+    /// Fails if an output or a state would get the versions of a row in any order. `first` is the offset of the batch.
+    pub(super) async fn check_order(&mut self, input: &InputBatch, first: i64) -> Result<(), Halt> {
+        let (spec, count) = (&self.shared.spec, self.input_partitions(input));
+        let mut outputs = self.topology.outputs.iter().take(spec.to.len());
+        // Such a copy is as good as its input, and its own readers check it.
+        let is_mirror = !spec.keys.is_always_hashed
+            && spec.keys.copied_rows.is_none()
+            && spec.keys.only_inserts == 0
+            && outputs.all(|of| of.partitions == count && !of.name.starts_with(REPARTITION_PREFIX));
+        if is_mirror {
+            return Ok(());
+        }
+        match self.finish.run_until_cancelled(self.shared.check_order(input)).await.ok_or(Halt::Asked)? {
+            Ok(()) => Ok(()),
+            Err(StateError::Fatal(reason)) => Err(self.input_failure(&reason, first).into()),
+            Err(error) => Err(Halt::NoRoom(error.to_string())),
         }
     }
 

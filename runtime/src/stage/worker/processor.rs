@@ -303,10 +303,8 @@ impl BatchProcessor {
         let (later_bytes, later_end) = self.join_later(&mut input, fetched, later);
         self.note_producer(batch);
         let first = position.max(input.base_offset);
-        if let Some(order) = &self.shared.row_order {
-            order.check(&input).await.map_err(|reason| self.input_failure(&reason, first))?;
-        }
         self.copying = self.copying_of(&input, first).await?;
+        self.check_order(&input, first).await?;
         let input = self.take_inserts(input, position).await?;
         let is_whole = input.is_empty()
             || self.work_parts(fetched, &input, batch.size_in_bytes() + later_bytes, first).await?;

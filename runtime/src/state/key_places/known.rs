@@ -8,9 +8,8 @@ use std::collections::HashMap;
 use foldhash::fast::RandomState;
 
 use crate::partitioner::Partitioner;
+use crate::state::topic_keys::KEYS_MAX;
 
-/// The most keys that are known. Each takes about 40 bytes of memory, together with its claim.
-pub(super) const KEYS_MAX: usize = 3_000_000;
 /// The first keys of all partitions together. Until then, producers with different partitioners may share a topic.
 pub(super) const FIRST_KEYS: usize = 65_536;
 /// Fewer keys of a partition could fit a partitioner by chance.
@@ -90,6 +89,11 @@ impl Known {
 
     pub(super) fn keys(&self) -> usize {
         self.places.len()
+    }
+
+    /// Returns the hashes of the keys that two partitions have.
+    pub(super) fn contested(&self) -> impl Iterator<Item = u64> {
+        self.other_places.keys().copied()
     }
 
     /// True if more keys may still lead to a pin.

@@ -6,10 +6,9 @@
 //! | `@placed/SCOPE/TOPIC` | an offset before which all records have their claims |
 //! | `@placed/SCOPE/` | the pinned partitioner, as JSON. The others are then deleted |
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::Duration;
 
 use foldhash::fast::RandomState;
 use millstream_port::StateError;
@@ -24,8 +23,6 @@ use crate::state::partition::PartitionState;
 
 /// The offset of a topic is stored again when it has moved this far.
 pub(super) const POSITION_STEP: i64 = 16_384;
-/// After this time, other nodes have committed the claims that they have made at the same moment.
-const CONFIRM_AFTER: Duration = Duration::from_secs(5);
 /// The most bytes of a value in a local store.
 const VALUE_BYTES_MAX: usize = 24;
 
@@ -83,8 +80,10 @@ pub(in crate::state) struct Ledger {
     /// By the hash of a key, a bit for each topic.
     claims: HashMap<u64, u16, RandomState>,
     positions: HashMap<Arc<str>, i64>,
-    /// The keys that must be compared with other partitions again, with the times of their claims.
-    unconfirmed: VecDeque<(Duration, Vec<u8>)>,
+    /// True until its committed claims were compared with those that other nodes may have made at the same moment.
+    pub(super) is_unconfirmed: bool,
+    /// The claims that another partition has made, too.
+    contested: HashSet<u64, RandomState>,
     /// An upper bound. The limits of the plugin don't include it.
     pub(in crate::state) size: StoreSize,
 }
@@ -129,21 +128,27 @@ impl Ledger {
         self.pin
     }
 
-    pub(super) fn has(&self, hash: u64, topic: usize) -> bool {
+    fn has(&self, hash: u64, topic: usize) -> bool {
         self.claims.get(&hash).is_some_and(|topics| topics & bit_of(topic) != 0)
+    }
+
+    /// True if a key needs no comparison with other partitions.
+    pub(super) fn owns(&self, hash: u64, topic: usize) -> bool {
+        self.has(hash, topic) && !self.contested.contains(&hash)
+    }
+
+    /// `known` has all claims that were committed before its own.
+    pub(super) fn confirm(&mut self, known: &Known) {
+        if std::mem::take(&mut self.is_unconfirmed) {
+            self.contested = known.contested().filter(|hash| self.claims.contains_key(hash)).collect();
+        }
     }
 
     pub(super) fn has_in_any_topic(&self, hash: u64) -> bool {
         self.claims.contains_key(&hash)
     }
 
-    pub(super) fn claim(
-        &mut self,
-        state: &PartitionState,
-        (topic, name): (usize, &str),
-        keys: &[&[u8]],
-        unconfirmed_since: Option<Duration>,
-    ) {
+    pub(super) fn claim(&mut self, state: &PartitionState, (topic, name): (usize, &str), keys: &[&[u8]]) {
         let mut changes = Changes::with_capacity(keys.len());
         for key in keys {
             let hash = hash_of(key);
@@ -152,16 +157,9 @@ impl Ledger {
                 let fitting = fitting(key, state.partition(), self.scope.partitions);
                 let whole = self.put(&mut changes, &format!("{name}/{hash:x}"), &fitting.to_string());
                 self.count(&whole);
-                self.unconfirmed.extend(unconfirmed_since.map(|since| (since, key.to_vec())));
             }
         }
         state.apply(changes, None);
-    }
-
-    /// Returns the keys whose claims are old enough to be confirmed.
-    pub(super) fn take_unconfirmed(&mut self, now: Duration) -> Vec<Vec<u8>> {
-        let due = self.unconfirmed.partition_point(|(since, _)| *since + CONFIRM_AFTER <= now);
-        self.unconfirmed.drain(..due).map(|(_, key)| key).collect()
     }
 
     pub(super) fn note_position(&mut self, state: &PartitionState, topic: &Arc<str>, offset: i64) {

@@ -2,7 +2,7 @@
 //!
 //! A key that a partition has admitted is in its committed ledger, or else in the input a little behind the ledger's position.
 //! So of two partitions that get one key, at least one learns of the other. An input that can be read whole has all keys, and
-//! no ledger is read.
+//! no ledger is read. If the input has keys that never reach the state, a partition commits its claims before it compares them.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
@@ -13,16 +13,17 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{self, StreamExt as _};
 use millstream_port::{Changelog, Changelogs, StateError};
 
-use super::known::{FIRST_KEYS, KEYS_MAX, Known};
+use super::known::{FIRST_KEYS, Known};
 use super::ledger::{Line, POSITION_STEP, Scope};
 use crate::state::budget::COMMIT_BYTES_MAX;
-use crate::state::side_read::{News, Progress, READS_MAX, read};
+use crate::state::side_read::{ANSWER_TIME_MAX, News, Progress, READS_MAX, read};
+use crate::state::topic_keys::KEYS_MAX;
 use crate::time::Flows;
 
 /// A task has read less of a partition beyond its last commit: it has at most three units, and each ends with a whole batch.
 const UNCOMMITTED_BYTES_MAX: usize = 5 * COMMIT_BYTES_MAX;
-/// After this time without an answer, the task starts again.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
+/// The wait before a ledger is read again whose last transaction is still open.
+const OPEN_WAIT: Duration = Duration::from_millis(20);
 
 /// The places from which a survey reads.
 pub(super) struct Source<'a> {
@@ -174,7 +175,7 @@ impl Survey {
                 continue;
             }
             let end = source.range(track.partition).end;
-            news.for_each_before(end, |record, _| {
+            news.for_each_at(end, |record, _, _| {
                 record.key.into_iter().for_each(|key| self.known.add(key, track.topic, track.partition));
             });
             if skips {
@@ -218,6 +219,11 @@ impl Survey {
 }
 
 impl Source<'_> {
+    /// True if only the committed ledgers show which keys other nodes take.
+    pub(super) fn needs_commits(&self) -> bool {
+        !self.reads_input && !self.is_alone
+    }
+
     fn range(&self, partition: i32) -> &Range<i64> {
         &self.ranges[partition.unsigned_abs() as usize]
     }
@@ -255,8 +261,10 @@ impl Source<'_> {
         mut progress: Progress,
     ) -> Result<(Vec<Line>, Progress), StateError> {
         let (of, prefix) = (Changelog { partition, ..self.reader.clone() }, scope.prefix());
-        let end = self.changelogs.bounds(&of).await?.stable_offset;
-        let mut lines = HashMap::new();
+        let bounds = self.changelogs.bounds(&of).await?;
+        // A commit returns before its records can be read.
+        let end = if self.needs_commits() { bounds.end_offset } else { bounds.stable_offset };
+        let (mut lines, mut waited) = (HashMap::new(), Duration::ZERO);
         while progress.next_offset < end {
             let news = self.read(&of, progress).await?;
             news.for_each(|record, _| {
@@ -267,11 +275,15 @@ impl Source<'_> {
                     );
                 }
             });
-            if news.progress.bytes == 0 && !news.is_complete {
-                return Err(StateError::Unavailable(format!(
-                    "{}-{partition} can't be read to its end yet",
-                    of.topic
-                )));
+            if news.progress.bytes == 0 && news.progress.next_offset < end {
+                if !news.is_complete || waited >= ANSWER_TIME_MAX {
+                    return Err(StateError::Unavailable(format!(
+                        "{}-{partition} can't be read to its end yet",
+                        of.topic
+                    )));
+                }
+                waited += OPEN_WAIT;
+                tokio::time::sleep(OPEN_WAIT).await;
             }
             progress = news.progress;
         }

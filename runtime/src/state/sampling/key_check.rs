@@ -8,7 +8,7 @@ use std::hash::BuildHasher as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use millstream_port::Changelog;
+use millstream_port::{Changelog, StateError};
 use tokio::sync::Mutex;
 
 use super::key_sample::{KEYS_MAX, KeyPlace, KeySample, Misplaced};
@@ -22,6 +22,7 @@ use crate::state::key_places::{
     REMEDY, REMEDY_BEFORE_SHUFFLE, REMEDY_BEHIND_PLUGIN, describe, reader_beside, shown,
 };
 use crate::state::local_store::StateBackend;
+use crate::state::split_keys::{Missed, SplitKeys};
 use crate::state::table::StageTable;
 use crate::state::timer::timers_of;
 use crate::time::Flows;
@@ -48,6 +49,8 @@ pub(crate) struct KeyCheck {
     pub(crate) refuses_merged_keys: bool,
     /// True if the exact check has the keys of the input.
     pub(crate) skips_input: bool,
+    /// Set if it replaces the samples of tables.
+    pub(crate) split_keys: Option<Arc<SplitKeys>>,
     /// Reads the offsets of the stage's group, which has this name.
     pub(crate) offsets: Option<(Arc<dyn Flows>, String)>,
     /// Set if the stage's port compares the partitions of keys in a topic with cuts, where this check would refuse moved ones.
@@ -84,6 +87,7 @@ impl KeyCheck {
             is_before_shuffle: false,
             refuses_merged_keys: false,
             skips_input: false,
+            split_keys: None,
             offsets: None,
             cuts: None,
             replaced_keys: Mutex::default(),
@@ -119,31 +123,48 @@ impl KeyCheck {
         self.tables.iter().map(|table| table.name.as_str())
     }
 
-    /// Returns the reason, with the remedy, why the results of a call would be wrong.
-    pub(crate) async fn check(&self, input: &InputBatch, call: &StateChanges) -> Result<(), String> {
+    /// Fails with [`StateError::Fatal`] if the results of a call would be wrong.
+    pub(crate) async fn check(&self, input: &InputBatch, call: &StateChanges) -> Result<(), StateError> {
         let stage = call.changelog();
         let Some(partitions @ 2..) = self.backend.placement.partitions(&stage.topic) else { return Ok(()) };
-        let reader = reader_beside(stage);
-        for table in &self.tables {
-            if call.looked_up(&table.name).next().is_none() {
-                continue;
+        let (reader, at) = (reader_beside(stage), (input.partition, partitions));
+        for table in self.tables.iter().filter(|table| call.looked_up(&table.name).next().is_some()) {
+            let keys = Vec::from_iter(call.looked_up(&table.name));
+            let missed = match &self.split_keys {
+                Some(exact) => exact.find_missed(table, at, &keys).await?,
+                None => self.missed_in_sample(table, at, &keys, &reader).await,
+            };
+            if let Some(missed) = missed {
+                return Err(StateError::Fatal(self.table_failure(table, &missed, at)));
             }
-            let mut surveys = self.surveys.lock().await;
-            let new = || KeySurvey::new(std::slice::from_ref(&table.topic), partitions, Form::Table);
-            let survey = surveys.entry(Some(table.name.clone())).or_insert_with(new);
-            survey.update(&*self.backend.changelogs, &reader, self.clock.monotonic()).await;
-            let at = KeyPlace { topic: 0, partition: input.partition };
-            if let Some(misplaced) =
-                call.looked_up(&table.name).find_map(|key| survey.sample.misplaced(key, at))
-            {
-                return Err(self.table_failure(table, &misplaced, partitions));
-            }
-            self.warn_if_blind(&survey.sample, "write \"partitioned: false\" for the table");
         }
-        if self.skips_input { Ok(()) } else { self.check_input(input, call, &reader, partitions).await }
+        if self.skips_input {
+            return Ok(());
+        }
+        self.check_input(input, call, &reader, partitions).await.map_err(StateError::Fatal)
     }
 
-    /// Does the same for the keys that the host stores for one input, which may have fewer partitions than the state.
+    async fn missed_in_sample<'a>(
+        &self,
+        table: &StageTable,
+        (partition, partitions): (i32, i32),
+        keys: &[&'a [u8]],
+        reader: &Changelog,
+    ) -> Option<Missed<'a>> {
+        let mut surveys = self.surveys.lock().await;
+        let new = || KeySurvey::new(std::slice::from_ref(&table.topic), partitions, Form::Table);
+        let survey = surveys.entry(Some(table.name.clone())).or_insert_with(new);
+        survey.update(&*self.backend.changelogs, reader, self.clock.monotonic()).await;
+        self.warn_if_blind(&survey.sample, "write \"partitioned: false\" for the table");
+        keys.iter().find_map(|&key| {
+            let Misplaced { other, is_seen, .. } =
+                survey.sample.misplaced(key, KeyPlace { topic: 0, partition })?;
+            Some(Missed { key, partition: other.partition, is_seen })
+        })
+    }
+
+    /// Returns the reason, with the remedy, why the keys that the host stores for one input can't show its updates. The input
+    /// may have fewer partitions than the state.
     pub(in crate::state) async fn check_rows(
         &self,
         input: &InputBatch,
@@ -280,9 +301,9 @@ impl KeyCheck {
         )
     }
 
-    fn table_failure(&self, table: &StageTable, misplaced: &Misplaced, partitions: i32) -> String {
-        let Misplaced { key, at, other, is_seen } = misplaced;
-        let is_ours = Partitioner::Murmur2.partition(key, partitions) == other.partition;
+    fn table_failure(&self, table: &StageTable, missed: &Missed<'_>, (at, partitions): (i32, i32)) -> String {
+        let Missed { key, partition: other, is_seen } = *missed;
+        let is_ours = Partitioner::Murmur2.partition(key, partitions) == other;
         let by = match is_ours && self.keys_from == KeysFrom::Producers {
             true => ", or give the stage this key: add \"by: $key\" or \"by: FIELD\"",
             false => "",
@@ -292,9 +313,9 @@ impl KeyCheck {
              \"partitioned: false\" for the table{by}",
             table.name,
             shown(key),
-            at.partition,
-            if *is_seen { "is" } else { "would be" },
-            describe(key, other.partition, &table.topic, partitions),
+            at,
+            if is_seen { "is" } else { "would be" },
+            describe(key, other, &table.topic, partitions),
         )
     }
 }

@@ -15,8 +15,6 @@ use crate::state::shown_key;
 
 /// The most unprocessed keys of a phase in which keys move. Each takes about 100 bytes.
 const MOVING_KEYS_MAX: usize = 2_000_000;
-/// In a settled phase, the records only serve to notice a producer with another partitioner.
-const SETTLED_RECORDS_MAX: usize = 65_536;
 /// While keys move, a record waits this long for older versions that its producer still sends to the old partition.
 const IN_FLIGHT_TIME: Duration = Duration::from_secs(1);
 
@@ -27,11 +25,14 @@ const REMEDY: &str = "write the rows to a new topic, and read that in a new stag
 pub(super) struct Source {
     pub(super) changelogs: Arc<dyn Changelogs>,
     pub(super) of: Changelog,
-    pub(super) rows: CopiedRows,
+    /// The records whose versions are compared.
+    pub(super) rows: Option<CopiedRows>,
 }
 
 pub(super) struct Phase {
     pub(super) number: usize,
+    /// True once the group has committed all earlier phases.
+    pub(super) has_begun: bool,
     /// By partition, an offset before which the group has committed all records.
     committed: Vec<i64>,
     /// By partition, the end of the records in `versions`.
@@ -52,6 +53,10 @@ struct Clearing {
 }
 
 impl Source {
+    fn key_of<'a>(&self, record: &Record<'a>) -> Option<&'a [u8]> {
+        record.key.filter(|_| self.rows.is_some_and(|rows| rows.has(record.value, &record.headers)))
+    }
+
     async fn read(&self, partition: i32, from: i64) -> Result<ChangelogPart, StateError> {
         let of = Changelog { partition, ..self.of.clone() };
         match self.changelogs.read(&of, from).await {
@@ -87,7 +92,8 @@ fn find(
 impl Phase {
     pub(super) fn new(cuts: &Cuts, number: usize) -> Self {
         let versions = Versions::new(cuts.counts_in(number));
-        Self { number, committed: Vec::new(), scanned: Vec::new(), versions, cleared: Vec::new(), next: None }
+        let (committed, scanned, cleared) = Default::default();
+        Self { number, has_begun: false, committed, scanned, versions, cleared, next: None }
     }
 
     /// Notes the group's offsets. Returns true if it has committed all earlier phases.
@@ -111,6 +117,7 @@ impl Phase {
             }
             has_begun &= *known >= begin;
         }
+        self.has_begun = has_begun;
         Ok(has_begun)
     }
 
@@ -125,7 +132,7 @@ impl Phase {
         let has_moved = self.scan(source, cuts, &ends).await?;
         let mut next =
             self.next.take().unwrap_or_else(|| Clearing { ends: ends.clone(), at: now, goal: None });
-        if cuts.is_settled(self.number) || now.saturating_sub(next.at) >= IN_FLIGHT_TIME {
+        if now.saturating_sub(next.at) >= IN_FLIGHT_TIME {
             next.goal.get_or_insert(ends);
         }
         if next.goal.as_ref().is_some_and(|goal| self.lacking(cuts, goal).is_empty()) {
@@ -137,11 +144,10 @@ impl Phase {
     }
 
     async fn scan(&mut self, source: &Source, cuts: &Cuts, goal: &[i64]) -> Result<bool, PortError> {
-        // While keys move, a delayed version must meet the newer one that was committed before a restart.
-        let moving = cuts.before(self.number).filter(|cut| !cut.is_settled);
-        for (partition, committed) in (0..).zip(&self.committed).skip(self.scanned.len()) {
-            self.scanned.push(moving.map_or(*committed, |cut| cut.end_of(partition)));
-        }
+        // A delayed version must meet the newer one that was committed before a restart, or before the next cut.
+        let first = cuts.moves_until(self.number).last().expect("keys move in a phase that is scanned");
+        let added = (0..).take(self.committed.len()).skip(self.scanned.len());
+        self.scanned.extend(added.map(|partition| first.end_of(partition)));
         let lacking = self.lacking(cuts, goal);
         let reads = lacking.iter().map(|(partition, offsets)| source.read(*partition, offsets.start));
         let parts = try_join_all(reads).await?;
@@ -149,11 +155,11 @@ impl Phase {
         for ((partition, offsets), part) in lacking.into_iter().zip(parts) {
             let offsets = offsets.start..cuts.end_of(self.number, partition);
             find(&part.batches, &offsets, |batch, record| {
-                if let Some(key) = record.key.filter(|_| source.rows.has(record.value, &record.headers)) {
-                    let at = batch.timestamp_of(record);
+                if let Some(key) = source.key_of(record) {
+                    let (at, last_offset) = (batch.timestamp_of(record), batch.offset_of(record));
+                    let is_earlier = cuts.phase_of(partition, last_offset) < self.number;
                     let producer = Some(batch.producer_id()).filter(|id| *id >= 0);
-                    let run =
-                        Run { partition, last_offset: batch.offset_of(record), times: (at, at), producer };
+                    let run = Run { partition, last_offset, times: (at, at), producer, is_earlier };
                     self.versions.add(key, run, &self.committed);
                 }
                 true
@@ -161,7 +167,7 @@ impl Phase {
             has_moved |= part.next_offset > offsets.start;
             self.scanned[partition.unsigned_abs() as usize] = part.next_offset.max(offsets.start);
         }
-        if self.versions.keys() > MOVING_KEYS_MAX && !cuts.is_settled(self.number) {
+        if self.versions.keys() > MOVING_KEYS_MAX {
             self.versions.forget(&self.committed);
             if self.versions.keys() > MOVING_KEYS_MAX {
                 return Err(PortError::Fatal(format!(
@@ -174,13 +180,8 @@ impl Phase {
         Ok(has_moved)
     }
 
-    /// True if a settled phase has so many records that no more are read.
-    pub(super) fn is_full(&self, cuts: &Cuts) -> bool {
-        cuts.is_settled(self.number) && self.versions.records > SETTLED_RECORDS_MAX
-    }
-
     fn lacking(&self, cuts: &Cuts, goal: &[i64]) -> Vec<(i32, Range<i64>)> {
-        let partitions = (0..).zip(self.scanned.iter().zip(goal)).filter(|_| !self.is_full(cuts));
+        let partitions = (0..).zip(self.scanned.iter().zip(goal));
         let offsets = partitions.map(|(partition, (from, end))| {
             (partition, *from..cuts.end_of(self.number, partition).min(*end))
         });
@@ -196,16 +197,14 @@ impl Phase {
     ) -> Result<i64, PortError> {
         let FetchedPartition { topic, partition, .. } = fetched;
         let end = cuts.end_of(self.number, *partition);
-        if self.is_full(cuts) {
+        if source.rows.is_none() {
             return Ok(end);
         }
         let offsets = fetched.position
             ..self.cleared.get(partition.unsigned_abs() as usize).map_or(0, |of| end.min(*of));
         let mut failure = None;
         let waiting = find(&fetched.batches, &offsets, |_, record| {
-            let Some(key) = record.key.filter(|_| source.rows.has(record.value, &record.headers)) else {
-                return true;
-            };
+            let Some(key) = source.key_of(record) else { return true };
             let (other, why) = match self.versions.turn(key, *partition, &self.committed) {
                 Turn::Now => return true,
                 Turn::Later => return false,

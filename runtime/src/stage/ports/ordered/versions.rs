@@ -14,6 +14,8 @@ pub(super) struct Run {
     pub(super) times: (i64, i64),
     /// None unless one idempotent producer has written them all.
     pub(super) producer: Option<i64>,
+    /// True if it is from an earlier phase, and so committed.
+    pub(super) is_earlier: bool,
 }
 
 /// The result for one record.
@@ -30,14 +32,12 @@ pub(super) enum Turn {
 
 #[derive(Default)]
 pub(super) struct Versions {
-    /// The numbers of partitions that producers may use. Empty in a settled phase.
+    /// The numbers of partitions that producers may use.
     counts: Vec<i32>,
     /// Those that explain each record so far.
     partitioners: Vec<Partitioner>,
     /// By the hash of a key, one for each of its partitions.
     runs: HashMap<u64, Vec<Run>>,
-    /// The number of records that were added.
-    pub(super) records: usize,
 }
 
 impl Run {
@@ -48,7 +48,7 @@ impl Run {
 
 impl Versions {
     pub(super) fn new(counts: Vec<i32>) -> Self {
-        Self { counts, partitioners: Partitioner::ALL.into(), runs: HashMap::new(), records: 0 }
+        Self { counts, partitioners: Partitioner::ALL.into(), runs: HashMap::new() }
     }
 
     pub(super) fn keys(&self) -> usize {
@@ -57,7 +57,6 @@ impl Versions {
 
     /// Adds the next record of a partition.
     pub(super) fn add(&mut self, key: &[u8], new: Run, committed: &[i64]) {
-        self.records += 1;
         let counts = &self.counts;
         self.partitioners
             .retain(|each| counts.iter().any(|count| each.partition(key, *count) == new.partition));
@@ -86,8 +85,11 @@ impl Versions {
         let Some(own) = runs.iter().find(|run| run.partition == partition) else { return Turn::Now };
         let mut turn = Turn::Now;
         for other in runs.iter().filter(|run| run.partition != partition) {
-            if self.counts.is_empty() {
-                return Turn::Unknown(other.partition);
+            if other.is_earlier {
+                if self.is_delayed(key, own, other) {
+                    return Turn::Overtaken(other.partition);
+                }
+                continue;
             }
             let Some(may_be_older) = self.direction(key, other.partition, partition) else {
                 return Turn::Unknown(other.partition);
@@ -100,6 +102,14 @@ impl Versions {
             }
         }
         turn
+    }
+
+    /// True if versions that lie behind a cut were written before those that lie before it.
+    fn is_delayed(&self, key: &[u8], own: &Run, earlier: &Run) -> bool {
+        let has_one_producer = own.producer.is_some() && own.producer == earlier.producer;
+        let (old, new) = (own.partition, earlier.partition);
+        let is_certain = has_one_producer && self.moves(key, old, new) && !self.moves(key, new, old);
+        is_certain || (own.times.0 < earlier.times.1 && self.direction(key, old, new) != Some(false))
     }
 
     /// Returns true if a key has moved from one partition to the other, and false for the other way. A producer never goes
@@ -149,7 +159,8 @@ mod tests {
     fn turns(counts: &[i32], times: [i64; 2], producer: Option<i64>, committed: i64) -> [Turn; 2] {
         let mut versions = Versions { partitioners: Vec::new(), ..Versions::new(counts.into()) };
         for (partition, at) in [0, 2].into_iter().zip(times) {
-            versions.add(b"k", Run { partition, last_offset: 0, times: (at, at), producer }, &[]);
+            let run = Run { partition, last_offset: 0, times: (at, at), producer, is_earlier: false };
+            versions.add(b"k", run, &[]);
         }
         [0, 2].map(|partition| versions.turn(b"k", partition, &[committed, 0, 0]))
     }
@@ -164,6 +175,21 @@ mod tests {
         assert_eq!(turns(&[3, 4], [2, 1], None, 0), unknown);
         assert_eq!(turns(&[3, 4], [2, 1], None, 1), unknown);
         assert_eq!(turns(&[3, 4], [1, 1], Some(7), 0), unknown);
-        assert_eq!(turns(&[], [1, 2], None, 1), unknown);
+    }
+
+    #[test]
+    fn a_version_that_is_delayed_beyond_the_next_cut_is_noticed() {
+        let turn = |own_time: i64, producer: Option<i64>| {
+            let mut versions = Versions { partitioners: Vec::new(), ..Versions::new(vec![2, 3, 4]) };
+            for (partition, at, is_earlier) in [(2, 5, true), (0, own_time, false)] {
+                versions.add(
+                    b"k",
+                    Run { partition, last_offset: 0, times: (at, at), producer, is_earlier },
+                    &[],
+                );
+            }
+            versions.turn(b"k", 0, &[0, 0, 1])
+        };
+        assert_eq!([turn(4, None), turn(5, None)], [Turn::Overtaken(2), Turn::Now]);
     }
 }
