@@ -116,11 +116,11 @@ def test_the_first_edition_keeps_the_order_of_listed_fields(node):
 
 @not_in_gate
 def test_a_list_meets_a_query_in_the_order_of_its_select(node):
-    """The key of a query has its columns in alphabetical order, so `day` comes first."""
-    for edition, fields in ((1, ["shop", "day"]), (1, ["day", "shop"]), (1, ["store", "day"]), (2, ["store", "date"])):
+    """The key of a query has its columns in the order of the input, so `shop` comes first."""
+    for edition, fields in ((1, ["day", "shop"]), (1, ["shop", "day"]), (1, ["date", "shop"]), (2, ["date", "store"])):
         name = f"select{edition}{fields[0]}"
         stages = {
-            "query": {"sql": query("shop, day").replace("sales", '"@in"')},
+            "query": {"sql": query("day, shop").replace("sales", '"@in"')},
             "foreign": join("later", "query", by={"a": fields}),
             "timed": by_time("later", "query", (fields, "$key")),
             "lookup": builtin("enrich", table="b", missing="drop")

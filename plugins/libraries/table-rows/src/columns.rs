@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 /// In a join with a foreign key, the names of a referenced key's values, as a JSON array. It is empty if they are unknown,
 /// and in the rows that refer to that key.
 pub const COLUMNS_HEADER: &str = "__by.columns";
-/// The same names in the order in which a query selects them. Its keys have them in alphabetical order.
+/// The same names in the order in which a query selects them. Its keys have them in the order of its input.
 pub const SELECTED_HEADER: &str = "__by.selected";
 /// The key that a record had before the shuffle of a join gave it its plain key.
 pub const WRITTEN_HEADER: &str = "__by.written";

@@ -8,7 +8,9 @@ use millstream_sdk::prelude::*;
 use record_identity::canonical;
 use serde::Deserialize;
 use serde_json::Value;
-use table_rows::columns::{places_by_name, places_of_listed, places_of_namesakes, values_of};
+use table_rows::columns::{
+    places_by_name, places_of_listed, places_of_namesakes, places_of_selected, values_of,
+};
 use table_rows::{names_in_key, plain_key, twins};
 
 #[derive(Deserialize)]
@@ -106,7 +108,7 @@ impl Columns {
     }
 
     /// Returns the plain form of a key. An object that a list of other names meets keeps the order of its values,
-    /// or gets that of its query.
+    /// unless the list follows the SELECT of its query.
     pub(crate) fn plain(&self, record: &Record<'_>, key: &[u8]) -> Result<Vec<u8>> {
         let listed =
             self.common.as_ref().filter(|common| common.form == Form::Listed && common.names.len() > 1);
@@ -117,11 +119,16 @@ impl Columns {
             _ => false,
         };
         let plain = plain_key(key, !is_by_position)?;
-        let selected = self.selected(record).filter(|_| is_by_position).zip(values_of(&plain));
-        let Some((selected, values)) = selected.filter(|(names, values)| names.len() == values.len()) else {
+        let Some((listed, selected)) = listed.zip(self.selected(record)).filter(|_| is_by_position) else {
             return Ok(plain);
         };
-        let arranged = places_of_namesakes(selected, &names_in_key(key)?).into_iter().map(|at| values[at]);
+        let names = names_in_key(key)?;
+        let Some(values) =
+            values_of(&plain).filter(|of| of.len() == listed.names.len() && of.len() == names.len())
+        else {
+            return Ok(plain);
+        };
+        let arranged = places_of_selected(&listed.names, &names, selected).into_iter().map(|at| values[at]);
         Ok(format!("[{}]", Vec::from_iter(arranged).join(",")).into_bytes())
     }
 

@@ -130,9 +130,11 @@ pub(super) fn lookup_keys(
             None => names(pipelines.key_of(topic, 0)),
         };
         let record = pipelines.key_behind(&Writer { part: part.clone(), spec, facts }, at, 0);
-        let of_query = record.as_ref().zip(pipelines.key_of(topic, 0));
-        let of_query = of_query.and_then(|(record, table)| record.names_in_query(table, spec.edition));
-        let record = of_query.unwrap_or_else(|| names(record));
+        // No array found an object in release 0.4, so only the order against another array can be meant.
+        let record = match (record, pipelines.key_of(topic, 0)) {
+            (Some(record), of_table) if table.is_empty() => record.names_for_objects(of_table),
+            (record, _) => names(record),
+        };
         Some((part.name.clone(), KeyNames { record, table }))
             .filter(|(_, names)| *names != KeyNames::default())
     };
@@ -231,21 +233,17 @@ impl KeyColumns {
         self.form == Form::Array && !self.has_scalars && (spec.edition == 1 || self.names.len() == 1)
     }
 
-    /// Returns the columns of a query's key, if the values of this array have the order in which it selects them. In the first
-    /// edition, they have the key's alphabetical order in case of doubt.
-    fn names_in_query(&self, query: Self, edition: u8) -> Option<Vec<String>> {
-        let fit =
-            |order: &[String]| self.names.iter().zip(order).filter(|(own, of)| likeness(own, of) > 0).count();
-        let mut sorted = query.names.clone();
-        sorted.sort_unstable();
-        let has_namesakes = self.names.iter().all(|own| sorted.iter().any(|of| likeness(own, of) > 0));
-        let is_selected = match edition {
-            1 => fit(&query.names) > fit(&sorted),
-            _ => !has_namesakes && fit(&query.names) >= fit(&sorted),
+    /// Returns the names under which the values of an array are found in an object. Those without a namesake in the key of a
+    /// query have the order of its SELECT.
+    fn names_for_objects(self, table: Option<Self>) -> Vec<String> {
+        if self.form != Form::Array || self.names.len() < 2 {
+            return Vec::new();
+        }
+        let lacks_namesakes = |query: &Self| {
+            let has_namesake = |own: &String| query.names.iter().any(|of| likeness(own, of) > 0);
+            query.names.len() == self.names.len() && !self.names.iter().all(has_namesake)
         };
-        let is_pair =
-            (self.form, query.form) == (Form::Array, Form::Object) && self.names.len() == sorted.len();
-        (is_pair && is_selected && sorted != query.names).then_some(query.names)
+        table.filter(|table| table.form == Form::Object && lacks_namesakes(table)).unwrap_or(self).names
     }
 
     fn is_one_field(&self) -> bool {
@@ -328,7 +326,7 @@ impl<'a> Pipelines<'a> {
             return None;
         }
         if let Some(planned) = facts.queries.get(&part.name) {
-            // A list of fields follows the order of SELECT, and not the alphabetical one of the key.
+            // A list of fields follows the order of SELECT, and the key that of the query's input.
             let (mut names, columns) = (planned.query.columns.key.clone(), &planned.query.columns.columns);
             names.sort_by_key(|name| columns.iter().position(|column| column.name == *name));
             return KeyColumns::new(names, Form::Object);
