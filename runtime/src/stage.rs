@@ -27,6 +27,7 @@ mod chain;
 mod deployment;
 mod narrowing;
 mod observe;
+mod order_checks;
 mod output;
 mod ports;
 mod queue_board;

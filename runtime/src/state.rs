@@ -81,7 +81,7 @@ pub(crate) use row_order::RowOrder;
 pub(crate) use sampling::{KeyCheck, KeysFrom};
 pub(crate) use shelf::{Shelf, StateShelf};
 pub(crate) use snapshot::Snapshot;
-pub(crate) use split_keys::SplitKeys;
+pub(crate) use split_keys::{Growth, SplitKeys};
 pub(crate) use stage_states::StageStates;
 pub(crate) use timer::{TIMER_CALLS_MAX, TIMERS_MAX, Timer, TimerClock, timer_batch, timers_of};
 

@@ -390,10 +390,10 @@ def test_a_later_reader_gets_the_order_of_a_stage_that_had_lagged_or_is_refused(
     refused(node, "did not know it as a table", "apply", node.write(reader | {"edition": 2}))
     node.apply(reader)
     expect(node, "late", totals([row for row in thirty(2).values() if row]))
-    node.run("pipeline", "delete", "late")
-    file["topics"]["lag.in"]["kind"] = "table"
-    node.run("apply", node.write(file), "--rebuild")
-    node.run("validate", node.write(reader | {"edition": 2}))
+    copy = {"from": "lag.in", "read": "table", "to": "anew.rows"}
+    stages = {"copy": copy, "s": stage | {"from": "anew.rows", "to": "anew"}}
+    node.apply({"pipeline": "anew", "edition": 2, "topics": {"anew.rows": kept(1), "anew": kept(1)}, "stages": stages})
+    expect(node, "anew", totals([row for row in thirty(2).values() if row]))
 
 
 @not_in_gate

@@ -17,6 +17,7 @@ from sql_lifecycle import refused
 from table_edges import expect
 
 PARTITIONS = 3
+COMPACTED = {"partitions": PARTITIONS, "config": {"cleanup.policy": "compact"}}
 COUNT = builtin("aggregate", values={"n": "count"})
 Place = Callable[[int], int]
 
@@ -156,7 +157,7 @@ def expect_reason(node: Node, reason: str) -> None:
 def test_a_result_keeps_its_partition_when_its_stage_gets_a_by_or_loses_it(node: Node) -> None:
     def check(times: int) -> None:
         expect(node, "by.out", {str(key): {"n": times} for key in range(30)})
-        expect(node, "by.all", {"": {"rows": 30, "n": 30 * times}})
+        expect(node, "by.all", {"[]": {"rows": 30, "n": 30 * times}})
         equal({1}, set(places(node, "by.out").values()))
 
     def rebuild(partitions: int, **by: str) -> None:
@@ -237,7 +238,7 @@ def test_a_join_and_a_query_stop_although_they_read_the_tombstone_first(node: No
 @not_in_gate
 def test_a_partitioned_lookup_stops_at_a_row_behind_a_large_table(node: Node) -> None:
     stage = builtin("enrich", table="t") | {"tables": {"t": {"topic": "look.t", "partitioned": True}}}
-    topics = {name: kept(PARTITIONS) for name in ("look.in", "look.out", "look.t")}
+    topics = {"look.in": kept(PARTITIONS), "look.out": kept(PARTITIONS), "look.t": COMPACTED}
     node.apply({"pipeline": "look", "topics": topics, "stages": {"s": stage | {"from": "look.in", "to": "look.out"}}})
     send(node, "look.t", range(90_000), crc32)
     send(node, "look.in", [89_999], crc32, 5)
@@ -250,9 +251,8 @@ def test_a_partitioned_lookup_stops_at_a_row_behind_a_large_table(node: Node) ->
 
 @not_in_gate
 def test_an_update_in_another_partition_of_one_of_two_large_inputs_is_noticed(node: Node) -> None:
-    compacted = {"partitions": PARTITIONS, "config": {"cleanup.policy": "compact"}}
     stage = builtin("aggregate", by="g", emit="batch", values={"n": "count"}) | {"from": ["two.a", "two.b"]}
-    topics = {"two.a": compacted, "two.b": compacted, "two.out": kept(1)}
+    topics = {"two.a": COMPACTED, "two.b": COMPACTED, "two.out": kept(1)}
     node.apply({"pipeline": "two", "topics": topics, "stages": {"s": stage | {"to": "two.out"}}})
     send(node, "two.a", range(90_000), own)
     send(node, "two.b", range(10), beside(own))

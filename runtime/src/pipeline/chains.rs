@@ -7,6 +7,11 @@ pub(super) fn find_chains(stages: &mut [StageSpec]) {
     for at in 0..stages.len() {
         let chain = std::iter::successors(Some(&stages[at]), |stage| stage_before(stage, stages));
         stages[at].keys.follows = chain.skip(1).take(stages.len()).last().map(StageSpec::chain_id);
+        let is_follower =
+            |other: &StageSpec| stage_before(other, stages).is_some_and(|of| of.name == stages[at].name);
+        let has_checked_follower =
+            stages.iter().any(|other| other.keys.checked_rows.is_some() && is_follower(other));
+        stages[at].keys.checks_for_follower = has_checked_follower;
     }
 }
 

@@ -132,6 +132,8 @@ pub struct KeyUse {
     pub checked_keys: Option<crate::state::CheckedKeys>,
     /// Set if it stops at a row whose versions are in two partitions of an input.
     pub checked_rows: Option<crate::state::CheckedRows>,
+    /// True if the stage that commits in its transactions has that check. It gets records before it can compare them.
+    pub checks_for_follower: bool,
     /// True if it has the current rules, which check each key and no sample.
     pub checks_all_keys: bool,
     /// The `edition` of its pipeline's file, unless that is the first.

@@ -20,7 +20,6 @@ use super::shadow::Feeds;
 use super::spec::{StagePlugin, StageSpec, plugin_principal};
 use super::task::event_time::EventTime;
 use super::worker::unit::UnitCounts;
-use crate::batch::InputBatch;
 use crate::batch::Position;
 use crate::clock::SharedClock;
 use crate::environment::Environment;
@@ -30,9 +29,7 @@ use crate::plugin::{
     Capabilities, CpuAccount, CpuAccounts, InstanceConfig, LineOrigin, PipelinePrefixes, PluginError,
     PluginLog, PluginLogs, PluginMetrics, PluginUsage,
 };
-use crate::state::{
-    InsertCheck, KeyCheck, KeyPlaces, RowOrder, SplitKeys, StageStates, StateBackend, StateError,
-};
+use crate::state::{InsertCheck, KeyCheck, KeyPlaces, RowOrder, SplitKeys, StageStates, StateBackend};
 use crate::time::Flows;
 
 /// The state of a stage.
@@ -175,8 +172,8 @@ pub(crate) struct StageShared {
     pub(crate) key_check: Option<Arc<KeyCheck>>,
     pub(crate) key_places: Option<Arc<KeyPlaces>>,
     pub(crate) insert_checks: Vec<InsertCheck>,
-    row_order: Option<RowOrder>,
-    split_keys: Option<Arc<SplitKeys>>,
+    pub(super) row_order: Option<RowOrder>,
+    pub(super) split_keys: Option<Arc<SplitKeys>>,
     /// By their number of partitions, the partitioner of the outputs whose input has got more. It is locked during a search.
     pub(super) copy_partitioners: tokio::sync::Mutex<BTreeMap<i32, Option<Partitioner>>>,
     /// True once a plugin that spares captured changes has got one.
@@ -275,10 +272,7 @@ impl StageShared {
         let order = |rows| RowOrder::new(backend.clone(), self.spec.changelog(), rows, cuts.clone());
         self.row_order = self.spec.keys.copied_rows.map(order);
         let offsets = self.event_time.as_ref().map(|of| (Arc::clone(&of.flows), self.spec.group.clone()));
-        let mut split_keys = SplitKeys::new(backend.clone(), &self.spec.changelog());
-        (split_keys.offsets, split_keys.follows_cuts) = (offsets.clone(), cuts.is_some());
-        split_keys.stops_at_limit = self.spec.keys.edition.is_some();
-        self.split_keys = Some(Arc::new(split_keys));
+        self.split_keys = Some(Arc::new(self.new_split_keys(backend, offsets.clone())));
         self.backend = Some(backend.clone());
         if self.spec.has_state() {
             let mut check = self.spec.key_check(backend, &self.clock);
@@ -298,15 +292,6 @@ impl StageShared {
             self.states = Some(Arc::new(states));
         }
         self
-    }
-
-    /// Fails with [`StateError::Fatal`] if a record could overtake a version of its row in another partition.
-    pub(crate) async fn check_order(&self, input: &InputBatch) -> Result<(), StateError> {
-        match (self.split_keys.as_ref().zip(self.spec.checked_rows_of(&input.topic)), &self.row_order) {
-            (Some((split_keys, checked)), _) => split_keys.check_rows(input, checked).await,
-            (None, Some(order)) => order.check(input).await.map_err(StateError::Fatal),
-            (None, None) => Ok(()),
-        }
     }
 
     /// Decides the reaction to a crash of a plugin. The receiver of the event records a rollback in the plugin's

@@ -13,7 +13,6 @@
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use millstream_port::{Changelog, StateError};
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
@@ -25,10 +24,6 @@ use super::topic_keys::{KEYS_MAX, Place, TopicKeys, all_offsets};
 use crate::batch::InputBatch;
 use crate::growth::CopiedRows;
 use crate::time::Flows;
-
-/// A conflict stops the stage only if it outlasts these waits. A commit, or the news of added partitions, may be on its way.
-const WAITS_MAX: u32 = 3;
-const WAIT: Duration = Duration::from_secs(1);
 
 const REMEDY_FOR_ROWS: &str = "write the rows to a new topic with one partitioner, and read that in a new stage or with an \
                                empty copy; or write \"read: events\" if the order does not matter";
@@ -42,6 +37,16 @@ pub struct CheckedRows {
     pub(crate) inputs: u64,
     /// True if the stage stores rows by their partitions, so that a key may not move behind a commit either.
     pub(crate) stores_rows: bool,
+}
+
+/// The way in which a stage passes the added partitions of an input.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Growth {
+    Ignored,
+    /// Its port keeps the order across the cuts.
+    Followed,
+    /// It has a queue, which must be made anew then. So no earlier record waits in it.
+    Drained,
 }
 
 /// A key that a lookup may have missed.
@@ -59,8 +64,7 @@ pub(crate) struct SplitKeys {
     reader: Changelog,
     /// Reads the offsets of the stage's group, which has this name.
     pub(crate) offsets: Option<(Arc<dyn Flows>, String)>,
-    /// True if the stage's port keeps the order across added partitions.
-    pub(crate) follows_cuts: bool,
+    pub(crate) growth: Growth,
     /// False in the first edition, in which any number of keys has worked with an unknown partitioner.
     pub(crate) stops_at_limit: bool,
     /// By topic, and by whether it is read as a partitioned table.
@@ -74,7 +78,7 @@ impl SplitKeys {
             backend,
             reader: reader_beside(stage),
             offsets: None,
-            follows_cuts: false,
+            growth: Growth::Ignored,
             stops_at_limit: false,
             topics: Mutex::default(),
             warning: OnceLock::new(),
@@ -87,22 +91,15 @@ impl SplitKeys {
 
     /// Fails with [`StateError::Fatal`] if a record of the batch must not be processed.
     pub(crate) async fn check_rows(&self, input: &InputBatch, of: CheckedRows) -> Result<(), StateError> {
-        let mut waits = 0;
-        while let Some((key, other, partitions)) = self.find_conflict(input, of).await? {
-            if waits == WAITS_MAX {
-                let place = |partition| describe(key, partition, &input.topic, partitions);
-                let remedy = if of.stores_rows { REMEDY_BEFORE_SHUFFLE } else { REMEDY_FOR_ROWS };
-                return Err(StateError::Fatal(format!(
-                    "the versions of a row have no order: key {:?} is in {}, and also in {}; {remedy}",
-                    shown(key),
-                    place(input.partition),
-                    place(other),
-                )));
-            }
-            waits += 1;
-            tokio::time::sleep(WAIT).await;
-        }
-        Ok(())
+        let Some((key, other, partitions)) = self.find_conflict(input, of).await? else { return Ok(()) };
+        let place = |partition| describe(key, partition, &input.topic, partitions);
+        let remedy = if of.stores_rows { REMEDY_BEFORE_SHUFFLE } else { REMEDY_FOR_ROWS };
+        Err(StateError::Fatal(format!(
+            "the versions of a row have no order: key {:?} is in {}, and also in {}; {remedy}",
+            shown(key),
+            place(input.partition),
+            place(other),
+        )))
     }
 
     /// Returns a key of the batch, its other partition, and the number of partitions.
@@ -160,12 +157,20 @@ impl SplitKeys {
     /// follows their moves.
     fn ranges_of(&self, input: &InputBatch) -> Option<Vec<Range<i64>>> {
         let flows = self.offsets.as_ref().map(|(flows, _)| flows);
-        let ranges = match flows.filter(|flows| self.follows_cuts && flows.has_moved_keys(&input.topic)) {
-            Some(flows) => {
-                let cuts = flows.cuts(&input.topic)?;
+        let grown =
+            flows.filter(|flows| self.growth != Growth::Ignored && flows.has_moved_keys(&input.topic));
+        let all = || self.backend.placement.partitions(&input.topic).map(all_offsets);
+        let ranges = match grown.map(|flows| flows.cuts(&input.topic)) {
+            None => all()?,
+            // The state of a checkpoint may have the keys of a build's topic in other partitions.
+            Some(None) => return None,
+            Some(Some(cuts)) if self.growth == Growth::Drained => {
+                let last = cuts.0.iter().rfind(|cut| !cut.is_settled)?;
+                (0..).zip(all()?).map(|(partition, all)| last.end_of(partition)..all.end).collect()
+            }
+            Some(Some(cuts)) => {
                 cuts.settled_ranges(cuts.phase_of(input.partition, input.offset(input.records.first()?)))?
             }
-            None => all_offsets(self.backend.placement.partitions(&input.topic)?),
         };
         (ranges.len() > input.partition.max(1).unsigned_abs() as usize).then_some(ranges)
     }

@@ -19,6 +19,8 @@ use crate::partitioner::Partitioner;
 pub(super) const KEYS_MAX: usize = 3_000_000;
 /// So many records show the partitioner with which a topic begins.
 const FIRST_RECORDS: usize = 256;
+/// The most reads that search for them. A topic may have only a few keys, which several partitioners explain.
+const FIRST_READS_MAX: usize = 16;
 
 /// The last record of a key in one partition.
 #[derive(Debug, Clone, Copy)]
@@ -123,17 +125,19 @@ impl TopicKeys {
     /// partitioner for granted.
     pub(super) async fn read_first(&mut self, logs: &dyn Changelogs) -> Result<(), StateError> {
         let is_shown = |keys: &Self| keys.partitioners.len() < 2 && keys.records >= FIRST_RECORDS;
-        let mut unreadable = Ok(());
+        let (mut unreadable, mut reads) = (Ok(()), 0);
         for partition in 0..self.partitions() {
-            while !is_shown(self) && !self.partitioners.is_empty() {
+            while !is_shown(self) && !self.partitioners.is_empty() && reads < FIRST_READS_MAX {
                 // The next partition can stand in for one whose broker is away.
                 let reading = tokio::time::timeout(READ_TIME_MAX, self.read_on(logs, partition)).await;
                 match reading.unwrap_or_else(|_| Err(self.too_slow(partition))) {
-                    Ok(false) => continue,
-                    Ok(true) => {}
-                    Err(error) => unreadable = Err(error),
+                    Ok(false) => reads += 1,
+                    Ok(true) => break,
+                    Err(error) => {
+                        unreadable = Err(error);
+                        break;
+                    }
                 }
-                break;
             }
         }
         if self.partitioners.len() < 2 { Ok(()) } else { unreadable }

@@ -35,9 +35,8 @@ pub(super) fn check(snapshot: &Snapshot, spec: &PipelineSpec) -> Vec<Problem> {
                 "{topic} can have an older version of a row behind a newer one: {input} has got more partitions, and the stage \
                  that reads it did not know it as a table"
             );
-            let remedy = format!(
-                "declare {input} as \"kind: table\" in that stage's file, and apply it with --rebuild first"
-            );
+            let remedy =
+                format!("let a new stage with \"read: table\" pass {input} on to a new topic, and read that");
             let severity = if spec.edition > 1 { Severity::Error } else { Severity::Warning };
             problems.push(Problem { severity, ..warning_at(&spec.file, *place, message, Some(remedy)) });
         }

@@ -176,7 +176,7 @@ impl Session {
             // A check that needs no wait passes also during a stop, so that the plugin can still commit.
             let failure = tokio::select! {
                 biased;
-                checked = self.shared.check_order(batch) => match checked {
+                checked = self.shared.await_order(batch) => match checked {
                     Ok(()) => continue,
                     Err(error) => Some(error),
                 },

@@ -96,11 +96,19 @@ impl BatchProcessor {
         let is_mirror = !spec.keys.is_always_hashed
             && spec.keys.copied_rows.is_none()
             && spec.keys.only_inserts == 0
+            && !spec.keys.checks_for_follower
             && outputs.all(|of| of.partitions == count && !of.name.starts_with(REPARTITION_PREFIX));
         if is_mirror {
             return Ok(());
         }
-        match self.finish.run_until_cancelled(self.shared.check_order(input)).await.ok_or(Halt::Asked)? {
+        let (shared, finish) = (Arc::clone(&self.shared), self.finish.clone());
+        let mut checked = finish.run_until_cancelled(shared.check_order(input)).await;
+        if matches!(checked, Some(Err(StateError::Fatal(_)))) {
+            // The unit may have the other version.
+            self.send_unit(None).await;
+            checked = finish.run_until_cancelled(shared.await_order(input)).await;
+        }
+        match checked.ok_or(Halt::Asked)? {
             Ok(()) => Ok(()),
             Err(StateError::Fatal(reason)) => Err(self.input_failure(&reason, first).into()),
             Err(error) => Err(Halt::NoRoom(error.to_string())),
