@@ -37,7 +37,7 @@ def beside(place: Place) -> Place:
 def send(node: Node, topic: str, keys: Iterable[int], place: Place, group: int = 1) -> None:
     producer = Producer({"bootstrap.servers": node.bootstrap})
     for key in keys:
-        producer.produce(topic, json.dumps({"g": group}), str(key), place(key), timestamp=PAST)
+        producer.produce(topic, json.dumps({"g": group}), str(key), place(key), timestamp=PAST + group)
     assert producer.flush(PATIENCE) == 0
 
 

@@ -3,7 +3,7 @@
 //!
 //! | the topic is | a key stops the stage if another partition has |
 //! | --- | --- |
-//! | a table that it passes on | a version that its group has not committed, or a newer one |
+//! | a table that it passes on | a version that its group has not committed, or whose timestamp is not lower |
 //! | an input whose rows it stores by partition | any version |
 //! | a partitioned table | a row, or a tombstone that is newer than the row in its own partition |
 //!
@@ -147,7 +147,7 @@ impl SplitKeys {
         };
         let is_past = |timestamp: i64, other: &Place| {
             let next = committed.get(other.partition.unsigned_abs() as usize);
-            next.is_some_and(|next| *next > other.offset) && other.timestamp <= timestamp
+            next.is_some_and(|next| *next > other.offset) && other.timestamp < timestamp
         };
         let conflict = split.into_iter().find(|(_, timestamp, other)| !is_past(*timestamp, other));
         Ok(conflict.map(|(key, _, other)| (key, other.partition, partitions)))
