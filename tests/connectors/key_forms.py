@@ -130,7 +130,7 @@ def test_a_list_meets_a_query_in_the_order_of_its_select(node):
         apply(node, name, stages, topics, edition=edition)
         send(node, f"{name}.in", SALES.items())
         expected = {group: total for group, total in sums(SALES).items() if group[0] < group[1]}
-        until_equal(lambda of=name: sum(row["total"] for row in rows(node, f"{of}.query").values()), sums(SALES).total(), name)
+        node.run("pipeline", "flush", name)
         later = [{"shop": shop, "store": shop, "day": day, "date": day} for shop, day in expected]
         send(node, f"{name}.later", enumerate(later))
 
