@@ -11,6 +11,7 @@ from confluent_kafka.admin import AdminClient
 from captured import Row
 from checks import PATIENCE, chosen_platforms, equal, eventually, not_in_gate, run_tests, until_equal
 from joins import PAST, builtin, kept
+from lifecycle import expect_failure
 from node import Node
 from platforms import Cluster, Workers
 from sql_lifecycle import refused
@@ -182,6 +183,31 @@ def test_a_result_keeps_its_partition_when_its_stage_gets_a_by_or_loses_it(node:
 
 
 @not_in_gate
+def test_a_state_that_loses_its_by_stops_until_it_is_rebuilt_or_gets_it_back(node: Node) -> None:
+    def count(times: int) -> None:
+        expect(node, "lose.out", {str(key): {"n": times} for key in range(30)})
+
+    def remove_by() -> None:
+        node.run("pipeline", "pause", "lose/s.by")
+        apply(node, "lose", COUNT)
+        send(node, "lose.in", range(30), crc32)
+        expect_failure(node, "lose", "any more, but its state is in the partitions of that")
+
+    apply(node, "lose", COUNT | {"by": "$key"})
+    send(node, "lose.in", range(30), crc32)
+    count(1)
+    remove_by()
+    count(1)
+    apply(node, "lose", COUNT | {"by": "$key"})
+    node.run("pipeline", "resume", "lose")
+    count(2)
+    remove_by()
+    node.run("pipeline", "rebuild", "lose")
+    count(3)
+    equal({1}, set(places(node, "lose.out").values()))
+
+
+@not_in_gate
 def test_a_by_is_refused_if_the_results_of_an_unknown_partitioner_would_move(node: Node) -> None:
     file: Row = {"pipeline": "stay", "topics": {"stay.in": kept(PARTITIONS), "stay.out": kept(PARTITIONS)}}
     file["stages"] = {"s": COUNT | {"from": "stay.in", "to": "stay.out"}}
@@ -270,6 +296,7 @@ def main() -> None:
         test_a_key_that_a_filter_drops_may_be_anywhere,
         test_two_partitions_that_get_a_key_at_once_do_not_both_count_it,
         test_a_result_keeps_its_partition_when_its_stage_gets_a_by_or_loses_it,
+        test_a_state_that_loses_its_by_stops_until_it_is_rebuilt_or_gets_it_back,
         test_a_by_is_refused_if_the_results_of_an_unknown_partitioner_would_move,
         test_a_copy_follows_a_new_partitioner_only_while_the_order_is_known,
         test_a_join_and_a_query_stop_although_they_read_the_tombstone_first,

@@ -19,7 +19,7 @@ use crate::offsets::{commit_noted, group_client, partitions_of};
 use crate::stage_topics::{changelogs, repartition};
 use crate::stored::checkpoints::note_replaced;
 use crate::stored::document::PIPELINE;
-use crate::stored::history::change_history;
+use crate::stored::history::{History, change_history};
 use crate::stored::old_letters::{note_reread_letters, restore_old_letters};
 use crate::stored::rebuilds::{Layout, Rebuild, Role};
 use crate::stored::{applied_spec, pauses_of, unit_of};
@@ -251,7 +251,8 @@ impl Driver {
         };
         let states = ids_of(Role::State);
         change_history(&*self.node.documents, &self.pipeline, |history| {
-            for unfit in [&mut history.of_events, &mut history.of_rows, &mut history.of_other_groups] {
+            let History { of_events, of_rows, of_shuffles, of_other_groups, .. } = history;
+            for unfit in [of_events, of_rows, of_shuffles, of_other_groups] {
                 unfit.retain(|id| !states.contains(id));
             }
             history.of_old_builds.extend(ids_of(Role::Events));

@@ -1,14 +1,15 @@
 //! Notes the states that a change makes unfit, so that later applies don't forget them.
 
-use millstream_runtime::pipeline::{BUILTIN, PipelineSpec, StageDefinition};
+use millstream_runtime::pipeline::{BUILTIN, Groups, PipelineSpec, Repartition, StageDefinition};
 use serde_json::{Value, json};
 
 use super::Checker;
 use crate::client_ids::RESET_CLIENT_ID;
 use crate::error::PipelineError;
 use crate::offsets::has_records;
+use crate::stage_topics::key_moves::is_placed_like_shuffle;
 use crate::stored::document::PipelineDocument;
-use crate::stored::history::{change_history, state_id};
+use crate::stored::history::{History, change_history, state_id};
 use crate::stored::parts::{Flow, Part};
 use crate::stored::read_document;
 
@@ -20,6 +21,7 @@ impl Checker {
         before: &PipelineSpec,
         after: Option<&PipelineSpec>,
     ) -> Result<(), PipelineError> {
+        self.note_shuffled_states(before, after).await?;
         let snapshot = self.node.snapshot();
         for stage in before.stages.iter().filter(|stage| stage.takes_rows_or_events()) {
             let Some(id) = state_id(&snapshot, &before.name, stage) else { continue };
@@ -44,6 +46,39 @@ impl Checker {
                 }
             });
             noted.await?;
+        }
+        Ok(())
+    }
+
+    /// Notes the states whose stages lose their `by`. The next record of a key may come in another partition.
+    async fn note_shuffled_states(
+        &self,
+        before: &PipelineSpec,
+        after: Option<&PipelineSpec>,
+    ) -> Result<(), PipelineError> {
+        let (snapshot, cluster) = (self.node.snapshot(), self.node.cluster(RESET_CLIENT_ID));
+        let has_by = |stage: &&StageDefinition| {
+            stage.repartition == Some(Repartition::Reader)
+                && !stage.reading.is_regrouped
+                // Other groups get a shuffle without it.
+                && stage.descriptions().all(|plugin| matches!(plugin.groups, None | Some(Groups::Key)))
+                && !stage.reading.rules.is_legacy()
+        };
+        for stage in before.stages.iter().filter(has_by) {
+            let stored = stage.stored_name(&before.name);
+            let mut heirs = after.into_iter().flat_map(|after| &after.stages);
+            let keeps_by =
+                heirs.any(|of| of.stored_name(&before.name) == stored && of.shuffle_input().is_some());
+            let Some(id) = state_id(&snapshot, &before.name, stage).filter(|_| !keeps_by) else { continue };
+            // In the first edition, that has worked with producers that place their keys as the shuffle does.
+            let may_continue = after.unwrap_or(before).edition == 1;
+            if !has_records(&snapshot, &cluster, &[stored.changelog()]).await
+                || (may_continue && is_placed_like_shuffle(&self.node, before, stage).await)
+            {
+                continue;
+            }
+            let note = |history: &mut History| _ = history.of_shuffles.insert(id);
+            change_history(&*self.node.documents, &before.name, note).await?;
         }
         Ok(())
     }

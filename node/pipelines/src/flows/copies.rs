@@ -16,6 +16,15 @@ use crate::stored::cuts::cuts_of;
 /// The last offsets of each partition, which are read first.
 const TAIL_OFFSETS: i64 = 1024;
 
+/// The records that a search reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extent {
+    Tails,
+    /// All of them, unless only one partitioner explains the tails.
+    UntilOneIsLeft,
+    All,
+}
+
 impl NodeFlows {
     /// Reads all records of the outputs. Once the group has copied a record of an added partition, it has done so before,
     /// and has used the result since. It is enough to tell that one from the others then.
@@ -29,15 +38,22 @@ impl NodeFlows {
         let count = outputs.iter().filter_map(|topic| snapshot.partition_count(topic)).max().unwrap_or(0);
         let commits = self.offsets(group, &partitions_of(&snapshot, [input])).await?;
         let is_known = commits.iter().any(|(of, (offset, _))| of.partition >= count && *offset > 0);
-        Ok(self.partitioners_in(&partitions_of(&snapshot, outputs), is_known).await?.0.first().copied())
+        let extent = if is_known { Extent::UntilOneIsLeft } else { Extent::All };
+        Ok(self.partitioners_in(&partitions_of(&snapshot, outputs), extent).await?.0.first().copied())
     }
 
-    /// Returns the partitioners that explain the keys in all partitions of some topics, and true if there is a key. If
-    /// `trusts_tails`, the last records are enough when only one explains them.
-    pub(crate) async fn partitioners_in(
+    /// Returns the partitioners that explain the last keys in all partitions of some topics, and true if there is a key.
+    pub(crate) async fn recent_partitioners(
         &self,
         all: &[TopicPartition],
-        trusts_tails: bool,
+    ) -> Result<(Vec<Partitioner>, bool), ClientError> {
+        self.partitioners_in(all, Extent::Tails).await
+    }
+
+    async fn partitioners_in(
+        &self,
+        all: &[TopicPartition],
+        extent: Extent,
     ) -> Result<(Vec<Partitioner>, bool), ClientError> {
         let snapshot = self.documents.snapshot();
         let starts = offsets_at(&self.cluster, all, TIMESTAMP_EARLIEST).await?;
@@ -45,7 +61,9 @@ impl NodeFlows {
         let (mut left, mut has_keys) = (Partitioner::ALL.to_vec(), false);
         for is_tail in [true, false] {
             for of in all {
-                if !is_tail && trusts_tails && left.len() == 1 {
+                if !is_tail
+                    && (extent == Extent::Tails || (extent == Extent::UntilOneIsLeft && left.len() == 1))
+                {
                     break;
                 }
                 // The keys of a copy have moved when it has got more partitions itself.

@@ -53,6 +53,16 @@ impl NodeFlows {
             );
             return Some(Outdated { message, stops: true });
         }
+        if stage.shuffle_input().is_none()
+            && !stage.reading.rules.is_legacy()
+            && stage.descriptions().any(|plugin| plugin.has_state)
+            && state_id(snapshot, pipeline, stage).is_some_and(|id| known.history.of_shuffles.contains(&id))
+        {
+            let message = format!(
+                "it has no \"by\" any more, but its state is in the partitions of that: run `millstream pipeline rebuild {pipeline}`; or pause the pipeline and run `millstream pipeline reset {pipeline} --to beginning`; or apply the earlier file again"
+            );
+            return Some(Outdated { message, stops: true });
+        }
         known.stages.get(pipeline)?.get(&stage.name).cloned()
     }
 }

@@ -26,7 +26,7 @@ use crate::problems::error_of;
 use crate::stage_topics::repartition::CLIENT_ID;
 use crate::stage_topics::table_places::place_like_table;
 use crate::stored::find_spec;
-use crate::stored::history::History;
+use crate::stored::history::{History, state_id};
 
 /// The kind of the document with the partitioner of a repartition topic. It has the topic's name, and stays when the pipeline is
 /// deleted, like the state that needs it.
@@ -123,6 +123,11 @@ async fn partitioner_for(
     if old.reading.is_regrouped != reader.reading.is_regrouped {
         return Ok(Some(partitioner_of(&node.snapshot(), topic)));
     }
+    // A stage that has lost its `by` was stopped, so its state still has those partitions.
+    let is_shuffled = |id: String| History::of_all(&node.snapshot()).of_shuffles.contains(&id);
+    if old.repartition.is_none() && state_id(&node.snapshot(), &applied.name, old).is_some_and(is_shuffled) {
+        return Ok(Some(partitioner_of(&node.snapshot(), topic)));
+    }
     let unchanged = if old.repartition.is_some() {
         partitioner_of(&node.snapshot(), topic)
     } else {
@@ -200,6 +205,20 @@ async fn examine(
             .map_err(|error| error.to_string())?;
     }
     Ok(evidence.partitioners.first().copied().filter(|_| !has_deleted || evidence.records >= RECORDS_MIN))
+}
+
+/// True if the producers before a stage's shuffle put their keys into the same partitions as it does.
+pub(crate) async fn is_placed_like_shuffle(
+    node: &Dependencies,
+    spec: &PipelineSpec,
+    reader: &StageDefinition,
+) -> bool {
+    let writer = spec.stages.iter().find(|writer| writer.repartitions_for(reader));
+    let Some((writer, topic)) = writer.zip(reader.repartition_topic()) else { return false };
+    let snapshot = node.snapshot();
+    let inputs = partitions_of(&snapshot, writer.from.iter().map(|(input, _)| input));
+    let found = retry(RETRY_TIME_MAX, || node.flows.recent_partitioners(&inputs)).await;
+    found.is_ok_and(|(partitioners, _)| partitioners.contains(&partitioner_of(&snapshot, topic)))
 }
 
 /// Gives the writers of repartition topics and of tables their partitioners.

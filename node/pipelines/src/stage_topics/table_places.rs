@@ -77,7 +77,7 @@ pub(crate) async fn needed_partitioners<'a>(
             PipelineError::State { stage: stage.name.clone(), error }
         };
         let all = partitions_of(&snapshot, &tables);
-        let found = retry(RETRY_TIME_MAX, || node.flows.partitioners_in(&all, true)).await;
+        let found = retry(RETRY_TIME_MAX, || node.flows.recent_partitioners(&all)).await;
         let (partitioners, has_keys) = found.map_err(failed)?;
         let is_shuffled =
             |spec| tables.iter().any(|topic| placers(&snapshot, spec, topic).contains(&Placer::Shuffle));

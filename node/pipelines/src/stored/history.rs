@@ -31,6 +31,9 @@ pub(crate) struct History {
     /// The same for those that were made of rows.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) of_rows: BTreeSet<String>,
+    /// The same for those whose keys a shuffle has placed, and which can't continue without it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) of_shuffles: BTreeSet<String>,
     /// The ids of the changelogs that may have groups which the present plugins would not make.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) of_other_groups: BTreeSet<String>,
@@ -47,12 +50,21 @@ impl History {
     pub(crate) fn of_all(snapshot: &Snapshot) -> Self {
         let mut all = Self::default();
         for (_, document) in snapshot.documents(HISTORY) {
-            let Self { parts, rewritten, of_events, of_rows, of_other_groups, of_old_builds, cleared } =
-                serde_json::from_slice(document.bytes).unwrap_or_default();
+            let Self {
+                parts,
+                rewritten,
+                of_events,
+                of_rows,
+                of_shuffles,
+                of_other_groups,
+                of_old_builds,
+                cleared,
+            } = serde_json::from_slice(document.bytes).unwrap_or_default();
             all.parts.extend(parts);
             all.rewritten.extend(rewritten);
             all.of_events.extend(of_events);
             all.of_rows.extend(of_rows);
+            all.of_shuffles.extend(of_shuffles);
             all.of_other_groups.extend(of_other_groups);
             all.of_old_builds.extend(of_old_builds);
             cleared.into_iter().for_each(|(id, ends)| all.note_cleared(&id, ends));
@@ -121,6 +133,7 @@ pub(crate) async fn change_history(
         &mut history.rewritten,
         &mut history.of_events,
         &mut history.of_rows,
+        &mut history.of_shuffles,
         &mut history.of_other_groups,
         &mut history.of_old_builds,
     ] {
