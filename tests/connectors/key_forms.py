@@ -249,12 +249,21 @@ def test_a_lookup_finds_a_key_however_it_is_written(node):
 
 
 @not_in_gate
+def test_a_lookup_finds_plain_keys_by_other_spellings(node):
+    apply(node, "plain", {"key": builtin("enrich", table="t") | {"tables": {"t": "@t"}}}, {"@t": TABLE}, edition=2)
+    send(node, "plain.t", [(key, key) for key in ("12", '[7,"a"]')])
+    keys = {'["7","a"]': '[7,"a"]', '[7, "a"]': '[7,"a"]', '{"id":12}': "12", '"12"': "12", '[8, "a"]': None}
+    send(node, "plain.in", [(key, {}) for key in keys])
+    until_equal(lambda: {key: row["t"] for key, row in rows(node, "plain.key").items()}, keys, "the rows")
+
+
+@not_in_gate
 def test_a_lookup_pairs_columns_by_name(node):
     stages = {"totals": totals(["day", "shop"]), "query": {"sql": query("day, shop").replace("sales", '"@in"')}}
     for name in ("totals", "query"):
-        look = {"from": "@events", "by": ["shop", "day"], "tables": {"t": f"@{name}"}}
+        look = {"from": "@events", "by": ["shop", "day"], "tables": {"t": {"topic": f"@{name}", "partitioned": True}}}
         stages[f"of_{name}"] = builtin("enrich", table="t") | look
-    topics = {"@in": EVENTS | {"columns": COLUMNS}, "@events": EVENTS, "@query": TABLE}
+    topics = {"@in": EVENTS | {"columns": COLUMNS}, "@events": EVENTS, "@query": TABLE, "@totals": TABLE}
     apply(node, "names", stages, topics, edition=2)
     send(node, "names.in", SALES.items())
     node.run("pipeline", "flush", "names")

@@ -116,6 +116,9 @@ pub fn validate(
         // A TRUNCATE in one partition deletes rows of all. It has no key, so only a compacted topic can't get one.
         for table in &mut stage.tables {
             table.is_partitioned &= spec.plan.is_none() || is_compacted(spec, topics, &table.topic);
+            // Equal keys with other columns have other bytes, and so other partitions.
+            table.is_partitioned &=
+                table.equal_keys.as_ref().is_none_or(|of| of.names.record == of.names.table);
         }
         resolved.push((definition, stage));
     }

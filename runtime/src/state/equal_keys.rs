@@ -19,7 +19,8 @@ use super::entry::Entry;
 use super::table_rows;
 use crate::partitioner::fnv1a;
 
-/// A plugin puts it before a key to get the row of any equal key. A scan from it finds an entry if that can be another row.
+/// A plugin puts it before a key to get the row of any equal key. A scan from it finds an entry, which is empty if a plain key
+/// can only find its own bytes.
 pub(super) const QUERY: &[u8] = b"\xff\0millstream.equal ";
 const INDEX: &[u8] = b"\xff\0=";
 /// A longer key is compared by its bytes.
@@ -60,7 +61,7 @@ pub(super) fn index_entry(key: &[u8]) -> Option<Vec<u8>> {
     (parsed.plain(&parsed.values) != key).then(|| [&parsed.prefix_in_index(), key].concat())
 }
 
-/// False if each key can only find the row with its own bytes.
+/// False if a plain key can only find the row with its own bytes.
 pub(super) fn has_other_rows(copies: &[&LocalCopy], rules: &EqualKeys) -> Result<bool, StateError> {
     Ok(!rules.names.table.is_empty() || !indexed(copies, INDEX, 1)?.is_empty())
 }

@@ -414,9 +414,9 @@ impl Table {
             return pinned.scan(start, end, expected, each);
         }
         if let Some(rules) = self.equal_keys.as_deref().filter(|_| start == QUERY) {
-            if self.with_copies(|copies| equal_keys::has_other_rows(copies, rules))? {
-                let _ = each(QUERY, &Entry::default());
-            }
+            let has_other_rows = self.with_copies(|copies| equal_keys::has_other_rows(copies, rules))?;
+            let bytes = if has_other_rows { vec![b'1'] } else { Vec::new() };
+            let _ = each(QUERY, &Entry { bytes, ..Entry::default() });
             return Ok(());
         }
         let range = start.to_vec()..end.map_or_else(behind_all, <[u8]>::to_vec);

@@ -67,7 +67,7 @@ struct Enrich {
     /// The call in which `forms` was updated. The table can change between two calls.
     updated_in: Option<u64>,
     /// The last answer of [`Self::has_equal_keys`], and the number of its call.
-    equal_keys: Option<(u64, bool)>,
+    equal_keys: Option<(u64, Option<bool>)>,
     envelopes: Envelopes,
     has_warned: bool,
 }
@@ -166,7 +166,7 @@ impl Enrich {
     fn look_up(&mut self, key: &[u8], field: Option<&FieldKey<'_>>) -> Result<Option<Bytes>> {
         // A row with the same bytes may have its columns in another order.
         let is_composite = field.is_none() && key.starts_with(b"[");
-        if is_composite && self.has_equal_keys()? {
+        if is_composite && self.has_equal_keys(false)? {
             return self.table.get([EQUAL, key].concat());
         }
         if let Some(value) = self.table.get(key)? {
@@ -180,7 +180,8 @@ impl Enrich {
             self.forms.update(&self.table)?;
         }
         let mut value = field.map_or_else(|| self.get_own_key(key), |field| self.get_field(field))?;
-        if value.is_none() && (field.is_some() || !key.is_empty()) && self.has_equal_keys()? {
+        let is_json = field.is_none() && matches!(key, [b'[' | b'{' | b'"', ..]);
+        if value.is_none() && (field.is_some() || !key.is_empty()) && self.has_equal_keys(is_json)? {
             // In an object, a value keeps its type. A whole key like `1.10` has none.
             let typed = field.map(|field| format!(r#"{{"schema":null,"payload":{}}}"#, field.json));
             value = self.table.get([EQUAL, typed.as_ref().map_or(key, String::as_bytes)].concat())?;
@@ -192,15 +193,16 @@ impl Enrich {
         Ok(value)
     }
 
-    /// True if the host can find a row by another key than its own. It never can under the legacy rules.
-    fn has_equal_keys(&mut self) -> Result<bool> {
+    /// True if the host can find a row by another key than its own. It never can under the legacy rules. A key that `is_json`
+    /// can have another spelling than the table's plain keys.
+    fn has_equal_keys(&mut self, is_json: bool) -> Result<bool> {
         let call = self.table.call_number();
-        let has_any = match self.equal_keys {
-            Some((asked_in, has_any)) if asked_in == call => has_any,
-            _ => self.table.scan(EQUAL)?.next().transpose()?.is_some(),
+        let has_others = match self.equal_keys {
+            Some((asked_in, has_others)) if asked_in == call => has_others,
+            _ => self.table.scan(EQUAL)?.next().transpose()?.map(|(_, mark)| !mark.is_empty()),
         };
-        self.equal_keys = Some((call, has_any));
-        Ok(has_any)
+        self.equal_keys = Some((call, has_others));
+        Ok(has_others.is_some_and(|has_others| has_others || is_json))
     }
 
     /// Tries the other spellings of a field's value.
