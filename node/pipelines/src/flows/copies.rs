@@ -1,5 +1,6 @@
 //! Finds the partitioner that has placed the keys of a stage's outputs, where they have kept the partitions of its input.
 
+use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
@@ -73,34 +74,51 @@ impl NodeFlows {
                 let tail = start.max(ends[of] - TAIL_OFFSETS);
                 let offsets = if is_tail { tail..ends[of] } else { start..tail };
                 let count = snapshot.partition_count(&of.topic).unwrap_or(0).max(of.partition + 1);
-                has_keys |= self.rule_out(&mut left, of, count, offsets).await?;
+                let rule_out = |key: &[u8], _| {
+                    has_keys = true;
+                    left.retain(|each| each.partition(key, count) == of.partition);
+                    if left.is_empty() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                };
+                self.each_key(of, offsets, rule_out).await?;
             }
         }
         Ok((left, has_keys))
     }
 
-    /// Removes the partitioners that would put a key at these offsets into another partition. Returns true if there is a key.
-    async fn rule_out(
+    /// True if the last records of a partition leave a row, and not only tombstones.
+    pub(crate) async fn has_recent_rows(&self, all: &[TopicPartition]) -> Result<bool, ClientError> {
+        let starts = offsets_at(&self.cluster, all, TIMESTAMP_EARLIEST).await?;
+        let ends = high_watermarks(&self.cluster, all).await?;
+        let mut has_rows = false;
+        for of in all {
+            let mut is_row = BTreeMap::new();
+            let note = |key: &[u8], has_value| {
+                is_row.insert(key.to_vec(), has_value);
+                ControlFlow::Continue(())
+            };
+            self.each_key(of, starts[of].max(ends[of] - TAIL_OFFSETS)..ends[of], note).await?;
+            has_rows |= is_row.into_values().any(|is_row| is_row);
+        }
+        Ok(has_rows)
+    }
+
+    /// Passes the key of each record at these offsets, and true unless it is a tombstone.
+    async fn each_key(
         &self,
-        left: &mut Vec<Partitioner>,
         of: &TopicPartition,
-        count: i32,
         offsets: Range<i64>,
-    ) -> Result<bool, ClientError> {
-        let (start, mut has_keys) = (offsets.start, false);
+        mut each: impl FnMut(&[u8], bool) -> ControlFlow<()> + Send,
+    ) -> Result<(), ClientError> {
+        let start = offsets.start;
         let mut visit = |batch: &RecordBatch<'_>| -> Result<ControlFlow<()>, String> {
             let section =
                 batch.uncompressed_records(UNCOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())?;
             let records = RecordIter::new(&section).map_while(Result::ok);
-            for key in
-                records.filter(|record| batch.offset_of(record) >= start).filter_map(|record| record.key)
-            {
-                left.retain(|each| each.partition(key, count) == of.partition);
-                has_keys = true;
-            }
-            Ok(if left.is_empty() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+            let mut keys = records
+                .filter(|record| batch.offset_of(record) >= start)
+                .filter_map(|record| Some((record.key?, record.value.is_some())));
+            Ok(keys.try_for_each(|(key, has_value)| each(key, has_value)))
         };
-        each_batch_in(&self.cluster, of, offsets, &mut visit).await?;
-        Ok(has_keys)
+        each_batch_in(&self.cluster, of, offsets, &mut visit).await.map(drop)
     }
 }

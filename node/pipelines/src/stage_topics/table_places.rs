@@ -12,12 +12,10 @@ use millstream_runtime::stage::{PortError, REPARTITION_PREFIX, StageSpec};
 use serde::{Deserialize, Serialize};
 
 use crate::backend::Snapshot;
-use crate::client_ids::RESET_CLIENT_ID;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
 use crate::offsets::{RETRY_TIME_MAX, partitions_of};
 use crate::problems::error_of;
-use crate::reset::results::{KEYS_BYTES_MAX, Keys, tombstones};
 use crate::stored::find_spec;
 
 /// The kind of the document of a table. It has the topic's name.
@@ -85,9 +83,8 @@ pub(crate) async fn needed_partitioners<'a>(
             Some(found) if has_keys => needed.extend(tables.iter().map(|topic| (*topic, *found))),
             None if is_shuffled(spec) && !is_shuffled(&applied) => {
                 // A reset may have deleted all rows.
-                let (cluster, mut room) = (node.cluster(RESET_CLIENT_ID), KEYS_BYTES_MAX);
-                let live = tombstones(&cluster, all, Keys::Live, &mut room).await.map_err(failed)?;
-                if live.is_none_or(|live| !live.is_empty()) {
+                let has_rows = retry(RETRY_TIME_MAX, || node.flows.has_recent_rows(&all)).await;
+                if has_rows.map_err(failed)? {
                     return Err(refusal(spec, stage, &tables));
                 }
             }
