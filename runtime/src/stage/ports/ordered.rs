@@ -180,7 +180,8 @@ impl OrderedPort {
             self.held.lock().partitions.values().filter(|of| of.fetched.topic == *topic).map(phase_of).min();
         let Some(number) = first else { return Ok(false) };
         let phase = phases.entry(Arc::clone(topic)).or_insert_with(|| Phase::new(cuts, number));
-        if phase.number != number {
+        // Before a cut is known, the keys behind it look like those of an unknown partitioner.
+        if phase.number != number || phase.known_cuts != cuts.0.len() {
             *phase = Phase::new(cuts, number);
         }
         let Reader { backend, of, shared } = &self.reader;
@@ -202,11 +203,22 @@ impl OrderedPort {
                 has_moved = phase.advance(&source, cuts, ends, shared.clock.monotonic()).await?;
             }
         }
-        let held = self.held.lock();
-        for (partition, held) in
-            held.partitions.iter().filter(|(of, held)| of.topic == *topic && phase_of(held) == number)
-        {
-            limits.insert(partition.clone(), phase.first_waiting(&source, cuts, &held.fetched)?);
+        let is_in_phase = |held: &&Held| held.fetched.topic == *topic && phase_of(held) == number;
+        let limit = |held: &Held| {
+            Ok((partition_of(&held.fetched), phase.first_waiting(&source, cuts, &held.fetched)?))
+        };
+        let found: Result<Vec<_>, PortError> =
+            self.held.lock().partitions.values().filter(is_in_phase).map(limit).collect();
+        match found {
+            Ok(found) => limits.extend(found),
+            Err(failure) => {
+                // The next cut may be on its way, and explain the keys.
+                let partitions = self.described_partitions(topic).await?;
+                if cuts.0.iter().any(|cut| cut.partitions >= partitions) {
+                    return Err(failure);
+                }
+                return Ok(false);
+            }
         }
         Ok(has_moved)
     }
@@ -217,6 +229,10 @@ impl OrderedPort {
         if let Some(known) = known.filter(|known| cuts.0.iter().all(|cut| cut.partitions <= *known)) {
             return Ok(known);
         }
+        self.described_partitions(topic).await
+    }
+
+    async fn described_partitions(&self, topic: &Arc<str>) -> Result<i32, PortError> {
         let described = self.port.describe_topics(std::slice::from_ref(topic)).await?.pop().flatten();
         Ok(TopicInfo::require(topic, described).map_err(PortError::Unavailable)?.partitions)
     }

@@ -31,6 +31,8 @@ pub(super) struct Source {
 
 pub(super) struct Phase {
     pub(super) number: usize,
+    /// The number of the topic's cuts when it was created.
+    pub(super) known_cuts: usize,
     /// True once the group has committed all earlier phases.
     pub(super) has_begun: bool,
     /// By partition, an offset before which the group has committed all records.
@@ -93,7 +95,16 @@ impl Phase {
     pub(super) fn new(cuts: &Cuts, number: usize) -> Self {
         let versions = Versions::new(cuts.counts_in(number));
         let (committed, scanned, cleared) = Default::default();
-        Self { number, has_begun: false, committed, scanned, versions, cleared, next: None }
+        Self {
+            number,
+            known_cuts: cuts.0.len(),
+            has_begun: false,
+            committed,
+            scanned,
+            versions,
+            cleared,
+            next: None,
+        }
     }
 
     /// Notes the group's offsets. Returns true if it has committed all earlier phases.
