@@ -7,8 +7,8 @@
 //! | an input whose rows it stores by partition | any version |
 //! | a partitioned table | a row, or a tombstone that is newer than the row in its own partition |
 //!
-//! Of two versions in different partitions, one does not fit the partitioner with which the topic begins. So the first check
-//! reads nothing more while each record fits that. The others read all records.
+//! A partitioner puts a key into only one partition. So the first check finds the partitioner of the topic's first records, and
+//! reads the whole topic only after a record that this partitioner would put elsewhere. The other two checks always read it.
 
 use std::collections::HashMap;
 use std::ops::Range;
