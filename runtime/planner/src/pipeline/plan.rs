@@ -11,6 +11,7 @@ mod edge;
 mod facts;
 mod key_columns;
 mod lags;
+mod legacy;
 mod lost_order;
 mod optional_state;
 mod outdated;

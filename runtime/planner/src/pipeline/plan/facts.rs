@@ -1,6 +1,6 @@
 //! Gathers the facts of a plan from the plugins, the topics and the other pipelines.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use millstream_description::{Description, Takes};
 
@@ -12,11 +12,11 @@ use super::edge::Edge;
 use super::lost_order::check_lost_order;
 use super::optional_state::remove_impossible_state;
 use super::outdated::outdated_stages;
-use super::planner::{continued_totals, decide, foreign_origins, kinds, outputs_in, writes};
+use super::planner::{decide, foreign_origins, kinds, outputs_in, writes};
 use super::queries::{check_compacted_results, plan_queries};
 use super::shuffle::{Shuffle, hash_new_keys, keep_shuffles};
 use super::uncomputed::check_uncomputed;
-use super::{Facts, PartPlan, Plan, VERSION};
+use super::{Facts, PartPlan, Plan, VERSION, legacy};
 
 pub(super) const POLICY: &str = "cleanup.policy";
 
@@ -60,7 +60,7 @@ pub fn make_plan(
     check_compacted_results(spec, &facts, config_of, &mut problems);
     facts.join_keys = super::key_columns::join_keys(spec, &facts, cluster.others, &mut problems);
     facts.lookup_keys = super::key_columns::lookup_keys(spec, &facts, cluster.others);
-    facts.old_totals = continued_totals(spec, &facts, &old_totals(spec, cluster.others));
+    facts.old_totals = legacy::old_totals(spec, &facts, cluster.others);
     hash_new_keys(spec, cluster.others, shuffles, &mut facts);
     keep_shuffles(spec, shuffles, &mut facts, &mut problems);
     // Only the stages for which it matters are noted, so that a second apply of a file gives the same plan.
@@ -93,7 +93,7 @@ pub fn make_plan(
     super::spreading::note_spreading(spec, &mut plan, cluster);
     check_uncomputed(spec, &plan, &mut problems);
     check_moved_inputs(spec, &plan, cluster, &mut problems);
-    check_earlier_drops(spec, &plan, cluster, &mut problems);
+    legacy::check(spec, &plan, cluster, &mut problems);
     check_other_readers(spec, &plan, cluster, &mut problems);
     check_lost_order(spec, &plan, cluster, &mut problems);
     (plan, problems.into_sorted())
@@ -147,9 +147,7 @@ pub(super) fn of_cluster(spec: &PipelineSpec, config_of: TopicConfig<'_>, all: &
         }
     }
     let Some(applied) = all.iter().find(|other| other.name == spec.name) else { return facts };
-    let sinks = applied.stages.iter().filter(|old| old.runner.is_some()).map(|old| old.name.clone());
-    facts.old_sinks =
-        applied.plan.as_ref().map_or_else(|| sinks.collect(), |plan| plan.facts.old_sinks.clone());
+    facts.old_sinks = legacy::old_sinks(applied);
     for old in applied.stages.iter().filter(|old| adds_events(old)) {
         facts
             .on_events
@@ -158,21 +156,8 @@ pub(super) fn of_cluster(spec: &PipelineSpec, config_of: TopicConfig<'_>, all: &
     facts
 }
 
-/// Returns the stages of a file whose states have been made of events since before there were plans.
-fn old_totals(spec: &PipelineSpec, all: &[PipelineSpec]) -> BTreeSet<String> {
-    let mut names = BTreeSet::new();
-    let Some(applied) = all.iter().find(|other| other.name == spec.name) else { return names };
-    for old in applied.stages.iter().filter(|old| adds_events(old)) {
-        if applied.plan.as_ref().is_none_or(|plan| plan.has_old_totals(&old.name)) {
-            names
-                .extend(spec.stages.iter().filter(|part| continues(part, old)).map(|part| part.name.clone()));
-        }
-    }
-    names
-}
-
 /// True if the results of a planned stage are right only on events.
-fn adds_events(stage: &StageDefinition) -> bool {
+pub(super) fn adds_events(stage: &StageDefinition) -> bool {
     let mut takes = stage.plugins.iter().map(|used| used.step.description.takes);
     stage.runner.is_none()
         && stage.sql.is_none()
@@ -201,25 +186,7 @@ fn check_moved_inputs(spec: &PipelineSpec, plan: &Plan, cluster: &Cluster<'_>, p
     }
 }
 
-/// Says how to delete the rows that a stage has dropped before it wrote deletes. With the current rules, `apply`
-/// rebuilds the stage instead.
-fn check_earlier_drops(spec: &PipelineSpec, plan: &Plan, cluster: &Cluster<'_>, problems: &mut Problems) {
-    let applied =
-        cluster.others.iter().filter(|other| other.name == spec.name).flat_map(|other| &other.stages);
-    let legacy = spec.stages.iter().filter(|part| plan.rules_of(&part.name).is_legacy());
-    for part in legacy.filter(|part| !plan.is_regrouped(&part.name)) {
-        let old = applied.clone().find(|old| continues(part, old));
-        if old.is_some_and(|old| plan.adds_deletes(&part.name, old)) {
-            let message = format!(
-                "stage {:?} now deletes the rows that it drops, but not those that it has dropped so far",
-                part.name
-            );
-            problems.warning(part.place, message, Some(rebuild_of(spec)));
-        }
-    }
-}
-
-fn rebuild_of(spec: &PipelineSpec) -> String {
+pub(super) fn rebuild_of(spec: &PipelineSpec) -> String {
     format!("unless this apply rebuilds it, run `millstream pipeline rebuild {}` afterwards", spec.name)
 }
 
@@ -243,7 +210,7 @@ fn numbering(spec: &PipelineSpec) -> usize {
     spec.stages.iter().filter(|part| numbering_of(spec, part).adds()).count()
 }
 
-fn continues(part: &StageDefinition, old: &StageDefinition) -> bool {
+pub(super) fn continues(part: &StageDefinition, old: &StageDefinition) -> bool {
     part.name == old.name || part.was.as_ref().is_some_and(|was| was.stage == old.name)
 }
 

@@ -1,7 +1,5 @@
 //! Warns of the stages that spread records whose order matters, and can't number them.
 
-mod legacy;
-
 use std::collections::BTreeSet;
 
 use super::super::order::{
@@ -34,10 +32,6 @@ pub(super) fn check_lost_order(
 ) {
     let Ok(spec) = spec.with_plan(plan).map(|spec| spec.with_implied_topics(cluster.topics)) else { return };
     let own = Spreading { spec: &spec, topics: Some(cluster.topics) };
-    let mut warn = |place: Place, reason: String, remedy: &str| {
-        problems.warning(place, format!("{LOST} {reason}"), Some(format!("{remedy}, {UNLESS}")));
-    };
-    legacy::check(own, &mut warn);
     let pairs = cluster.others.iter().flat_map(|other| [(other, &spec), (&spec, other)]);
     for (before, behind) in pairs.filter(|(before, behind)| before.feeds(behind) && !behind.takes_any_tie) {
         for writer in &before.stages {
@@ -56,10 +50,14 @@ pub(super) fn check_lost_order(
                     }
                     false => "put both stages into one file".to_owned(),
                 };
-                warn(place, reason, &remedy);
+                warn(problems, place, &reason, &remedy);
             }
         }
     }
+}
+
+pub(super) fn warn(problems: &mut Problems, place: Place, reason: &str, remedy: &str) {
+    problems.warning(place, format!("{LOST} {reason}"), Some(format!("{remedy}, {UNLESS}")));
 }
 
 /// Returns an output of a part whose order matters in another pipeline, but not in its own.
