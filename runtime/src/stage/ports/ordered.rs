@@ -29,6 +29,8 @@ use crate::state::StateBackend;
 
 /// The interval at which waiting records are examined again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// The longest wait for the cut of partitions that a topic already has.
+const CUT_WAIT_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 struct Reader {
@@ -210,11 +212,16 @@ impl OrderedPort {
         let found: Result<Vec<_>, PortError> =
             self.held.lock().partitions.values().filter(is_in_phase).map(limit).collect();
         match found {
-            Ok(found) => limits.extend(found),
+            Ok(found) => {
+                phase.doubted_at = None;
+                limits.extend(found);
+            }
             Err(failure) => {
                 // The next cut may be on its way, and explain the keys.
                 let partitions = self.described_partitions(topic).await?;
-                if cuts.0.iter().any(|cut| cut.partitions >= partitions) {
+                let now = shared.clock.monotonic();
+                let has_waited = now >= *phase.doubted_at.get_or_insert(now) + CUT_WAIT_MAX;
+                if has_waited || cuts.0.iter().any(|cut| cut.partitions >= partitions) {
                     return Err(failure);
                 }
                 return Ok(false);

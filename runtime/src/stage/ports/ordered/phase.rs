@@ -33,6 +33,8 @@ pub(super) struct Phase {
     pub(super) number: usize,
     /// The number of the topic's cuts when it was created.
     pub(super) known_cuts: usize,
+    /// The time at which it first had a key whose order is unknown, on the monotonic clock.
+    pub(super) doubted_at: Option<Duration>,
     /// True once the group has committed all earlier phases.
     pub(super) has_begun: bool,
     /// By partition, an offset before which the group has committed all records.
@@ -98,6 +100,7 @@ impl Phase {
         Self {
             number,
             known_cuts: cuts.0.len(),
+            doubted_at: None,
             has_begun: false,
             committed,
             scanned,
