@@ -36,6 +36,7 @@ use crate::client_ids::PRINCIPAL;
 use crate::offsets::{group_client, partitions_of};
 use crate::stored::cuts::cuts_of;
 use crate::stored::document::{FLUSH, PIPELINE};
+use crate::stored::history::History;
 use crate::stored::{applied_specs, pauses_of, unit_of};
 
 const CLIENT_ID: &str = "millstream-event-time";
@@ -234,6 +235,11 @@ impl Flows for NodeFlows {
             let found = self.find_partitioner(group, input, outputs).await;
             found.map_err(|error| error.to_port_error().to_string())
         })
+    }
+
+    fn former_partitioner(&self, changelog: &str) -> Option<Partitioner> {
+        let snapshot = self.documents.snapshot();
+        History::of_all(&snapshot).placed_by.remove(&snapshot.topic(changelog)?.id.to_string())
     }
 
     fn reason_to_stop(&self, pipeline: &str, stage: &str) -> Option<String> {

@@ -107,6 +107,12 @@ impl KeyPlaces {
         if !state.ledger.lock().is_of(scope) {
             let mut survey = self.survey.lock().await;
             let known = survey.open(scope, self.inputs.len(), read.partition);
+            // Keys that came through a shuffle have no claims.
+            if let Some(pin) =
+                self.offsets.as_ref().and_then(|(flows, _)| flows.former_partitioner(state.topic()))
+            {
+                known.set_pin(pin);
+            }
             let mut ledger = Ledger::load(state, scope, &self.inputs, known)?;
             // Its last owner may have ended between a commit and the comparison.
             ledger.is_unconfirmed = source.needs_commits();

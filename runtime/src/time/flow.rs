@@ -138,6 +138,11 @@ pub trait Flows: Send + Sync + 'static {
         Box::pin(async { Ok(None) })
     }
 
+    /// Returns the partitioner of the shuffle that has placed the keys in a changelog, if its stage continues without that.
+    fn former_partitioner(&self, _changelog: &str) -> Option<Partitioner> {
+        None
+    }
+
     /// Returns why the plan of a stage does not fit its input or its state.
     fn reason_to_stop(&self, _pipeline: &str, _stage: &str) -> Option<String> {
         None

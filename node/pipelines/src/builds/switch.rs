@@ -255,6 +255,8 @@ impl Driver {
             for unfit in [of_events, of_rows, of_shuffles, of_other_groups] {
                 unfit.retain(|id| !states.contains(id));
             }
+            // The state of a checkpoint may still have keys that the shuffle has placed.
+            history.placed_by.retain(|id, _| build.status.checkpoint.is_some() || !states.contains(id));
             history.of_old_builds.extend(ids_of(Role::Events));
             history
                 .rewritten

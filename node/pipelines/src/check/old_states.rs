@@ -7,7 +7,7 @@ use super::Checker;
 use crate::client_ids::RESET_CLIENT_ID;
 use crate::error::PipelineError;
 use crate::offsets::has_records;
-use crate::stage_topics::key_moves::is_placed_like_shuffle;
+use crate::stage_topics::key_moves::shared_partitioner;
 use crate::stored::document::PipelineDocument;
 use crate::stored::history::{History, change_history, state_id};
 use crate::stored::parts::{Flow, Part};
@@ -72,12 +72,15 @@ impl Checker {
             let Some(id) = state_id(&snapshot, &before.name, stage).filter(|_| !keeps_by) else { continue };
             // In the first edition, that has worked with producers that place their keys as the shuffle does.
             let may_continue = after.unwrap_or(before).edition == 1;
-            if !has_records(&snapshot, &cluster, &[stored.changelog()]).await
-                || (may_continue && is_placed_like_shuffle(&self.node, before, stage).await)
-            {
+            if !has_records(&snapshot, &cluster, &[stored.changelog()]).await {
                 continue;
             }
-            let note = |history: &mut History| _ = history.of_shuffles.insert(id);
+            let shared =
+                if may_continue { shared_partitioner(&self.node, before, stage).await } else { None };
+            let note = |history: &mut History| match shared {
+                Some(partitioner) => _ = history.placed_by.insert(id, partitioner),
+                None => _ = history.of_shuffles.insert(id),
+            };
             change_history(&*self.node.documents, &before.name, note).await?;
         }
         Ok(())

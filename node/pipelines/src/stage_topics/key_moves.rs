@@ -207,18 +207,18 @@ async fn examine(
     Ok(evidence.partitioners.first().copied().filter(|_| !has_deleted || evidence.records >= RECORDS_MIN))
 }
 
-/// True if the producers before a stage's shuffle put their keys into the same partitions as it does.
-pub(crate) async fn is_placed_like_shuffle(
+/// Returns the partitioner of a stage's shuffle, if the producers before that put their keys into the same partitions.
+pub(crate) async fn shared_partitioner(
     node: &Dependencies,
     spec: &PipelineSpec,
     reader: &StageDefinition,
-) -> bool {
-    let writer = spec.stages.iter().find(|writer| writer.repartitions_for(reader));
-    let Some((writer, topic)) = writer.zip(reader.repartition_topic()) else { return false };
+) -> Option<Partitioner> {
+    let writer = spec.stages.iter().find(|writer| writer.repartitions_for(reader))?;
     let snapshot = node.snapshot();
+    let own = partitioner_of(&snapshot, reader.repartition_topic()?);
     let inputs = partitions_of(&snapshot, writer.from.iter().map(|(input, _)| input));
     let found = retry(RETRY_TIME_MAX, || node.flows.recent_partitioners(&inputs)).await;
-    found.is_ok_and(|(partitioners, _)| partitioners.contains(&partitioner_of(&snapshot, topic)))
+    found.is_ok_and(|(partitioners, _)| partitioners.contains(&own)).then_some(own)
 }
 
 /// Gives the writers of repartition topics and of tables their partitioners.

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_api::graph::NodeKind;
+use millstream_runtime::partitioner::Partitioner;
 use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use millstream_runtime::stage::REPARTITION_PREFIX;
 use serde::{Deserialize, Serialize};
@@ -34,6 +35,9 @@ pub(crate) struct History {
     /// The same for those whose keys a shuffle has placed, and which can't continue without it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) of_shuffles: BTreeSet<String>,
+    /// By the id of a changelog that does continue without its shuffle, the partitioner of that.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) placed_by: BTreeMap<String, Partitioner>,
     /// The ids of the changelogs that may have groups which the present plugins would not make.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) of_other_groups: BTreeSet<String>,
@@ -56,6 +60,7 @@ impl History {
                 of_events,
                 of_rows,
                 of_shuffles,
+                placed_by,
                 of_other_groups,
                 of_old_builds,
                 cleared,
@@ -65,6 +70,7 @@ impl History {
             all.of_events.extend(of_events);
             all.of_rows.extend(of_rows);
             all.of_shuffles.extend(of_shuffles);
+            all.placed_by.extend(placed_by);
             all.of_other_groups.extend(of_other_groups);
             all.of_old_builds.extend(of_old_builds);
             cleared.into_iter().for_each(|(id, ends)| all.note_cleared(&id, ends));
@@ -139,6 +145,7 @@ pub(crate) async fn change_history(
     ] {
         ids.retain(|id| exists.contains(id));
     }
+    history.placed_by.retain(|id, _| exists.contains(id));
     history.cleared.retain(|id, _| exists.contains(id));
     let bytes = loop {
         let bytes = serde_json::to_vec(&history).expect("names are JSON");
