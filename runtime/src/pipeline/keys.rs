@@ -15,7 +15,14 @@ use millstream_planner::pipeline::spec::{PipelineSpec, PluginUse, Repartition, S
 use millstream_planner::stage::Position;
 
 /// The most records of a call to a plugin that reads state or runs a pattern for each record.
-pub(super) const SLOW_RECORDS_MAX: usize = 256;
+const SLOW_RECORDS_MAX: usize = 256;
+/// The same if it looks up a partitioned table. The host keeps each key until the end of the call.
+const LOOKUP_RECORDS_MAX: usize = 4096;
+
+pub(super) fn call_records_max(stage: &StageDefinition, is_slow: bool) -> Option<usize> {
+    let has_partitioned = stage.tables.iter().any(|table| table.is_partitioned);
+    is_slow.then_some(SLOW_RECORDS_MAX).or(has_partitioned.then_some(LOOKUP_RECORDS_MAX))
+}
 
 pub(super) fn key_use(spec: &PipelineSpec, stage: &StageDefinition) -> KeyUse {
     let is_compacted =

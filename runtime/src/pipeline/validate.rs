@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::Pipeline;
 use super::descriptions::check_description;
 use super::idle_grants::check_effects;
-use super::keys::{SLOW_RECORDS_MAX, key_use};
+use super::keys::{call_records_max, key_use};
 use super::load::{GIVEN_UP, Loaded, LoadedVersion, Loader, PluginSource, load_plugins};
 use super::narrowing::plan_shuffles;
 use super::whole_arrays;
@@ -488,7 +488,7 @@ fn check_configs(
             }
         }
         runtime.block_on(whole_arrays::configure_source(spec, definition, stage, environment, clock));
-        stage.keys.call_records_max = is_slow.then_some(SLOW_RECORDS_MAX);
+        stage.keys.call_records_max = call_records_max(definition, is_slow);
     }
     plan.filter(|_| has_changed).map(|plan| Box::new(plan.with_deployed_outputs(spec)))
 }

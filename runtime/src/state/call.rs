@@ -27,10 +27,14 @@ const CALL_BYTES_MAX: usize = 256 * 1024 * 1024;
 const ENTRY_OVERHEAD_BYTES: usize = 1024;
 
 /// Bytes of the keys that are noted for one table in one call.
-const LOOKED_UP_BYTES_MAX: usize = 4 * 1024 * 1024;
+pub(super) const LOOKED_UP_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// For each table whose look-ups are noted, the bytes of the keys, and the place of each key in them.
 type LookedUp = BTreeMap<String, (Vec<u8>, Vec<Range<usize>>)>;
+
+fn has_room(bytes: &[u8], places: &[Range<usize>]) -> bool {
+    bytes.len() + size_of_val(places) < LOOKED_UP_BYTES_MAX
+}
 
 /// The formats of a store that a version of the plugin can read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -106,6 +110,11 @@ impl StateChanges {
     pub(super) fn looked_up(&self, table: &str) -> impl Iterator<Item = &[u8]> + use<'_> {
         let noted = self.looked_up.get(table).into_iter();
         noted.flat_map(|(bytes, places)| places.iter().map(move |place| &bytes[place.clone()]))
+    }
+
+    /// False if the call has looked up too many keys in this table.
+    pub(super) fn has_noted_all(&self, table: &str) -> bool {
+        self.looked_up.get(table).is_none_or(|(bytes, places)| has_room(bytes, places))
     }
 
     /// True if the call has changed one of these keys in any store.
@@ -192,12 +201,17 @@ impl StateCall {
         }
     }
 
-    fn note(&self, store: &str, keys: &[Vec<u8>]) {
+    /// The question for any equal key is noted whole if it has found no row.
+    fn note(&self, store: &str, keys: &[Vec<u8>], found: &[Option<Entry>]) {
         let mut looked_up = self.looked_up.lock();
         if let Some((bytes, places)) = looked_up.get_mut(store)
-            && bytes.len() + size_of_val(places.as_slice()) < LOOKED_UP_BYTES_MAX
+            && has_room(bytes, places)
         {
-            for key in keys.iter().filter_map(|key| super::equal_keys::placed(key)) {
+            for (key, row) in keys.iter().zip(found) {
+                let Some(key) = row.as_ref().map_or(Some(&key[..]), |_| super::equal_keys::placed(key))
+                else {
+                    continue;
+                };
                 places.push(bytes.len()..bytes.len() + key.len());
                 bytes.extend_from_slice(key);
             }
@@ -215,7 +229,6 @@ impl StateCall {
 
     /// Returns the values of these keys, in their order.
     pub(crate) fn get(&self, store: &str, keys: &[Vec<u8>]) -> Result<Vec<Option<Entry>>, CallError> {
-        self.note(store, keys);
         check_store(store).map_err(CallError::Invalid)?;
         let found = match self.state.table(store) {
             Some(table) => table.look_up(keys, self.answer_bytes_max)?,
@@ -238,6 +251,7 @@ impl StateCall {
                 keys.len()
             )));
         };
+        self.note(store, keys, &found);
         Ok(found.into_iter().map(|entry| entry.filter(|entry| entry.is_alive(self.now_ms))).collect())
     }
 

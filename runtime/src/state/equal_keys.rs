@@ -5,7 +5,9 @@
 //! order, and the key. These entries are tombstones, so no scan shows them. They only name candidates, and stay when
 //! their rows are deleted.
 
+use std::collections::BTreeSet;
 use std::fmt;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use millstream_description::Origin;
 use millstream_planner::stage::{EqualKeys, moved_places};
@@ -25,6 +27,8 @@ pub(super) const QUERY: &[u8] = b"\xff\0millstream.equal ";
 const INDEX: &[u8] = b"\xff\0=";
 /// A longer key is compared by its bytes.
 const KEY_BYTES_MAX: usize = 16 << 10;
+/// The [style](style_of) of all plain keys.
+pub(super) const PLAIN: u64 = 0;
 
 /// The values of a key.
 struct Key {
@@ -52,13 +56,32 @@ enum Spelling {
 
 /// Returns the entry of the index for a key that is not plain.
 pub(super) fn index_entry(key: &[u8]) -> Option<Vec<u8>> {
+    unless_plain(key).map(|parsed| [&parsed.prefix_in_index(), key].concat())
+}
+
+/// Returns a hash of all that a key has beside its values. Equal keys with the same style have the same bytes.
+pub(super) fn style_of(key: &[u8]) -> u64 {
+    let Some((parsed, mut rest)) = unless_plain(key).zip(str::from_utf8(key).ok()) else { return PLAIN };
+    let mut hasher = DefaultHasher::new();
+    parsed.names.hash(&mut hasher);
+    // From the end, because a value may also be a part of its name. One with escapes is not found, and stays in the style.
+    for (at, value) in parsed.values.iter().enumerate().rev() {
+        if let Some((before, behind)) = rest.rsplit_once(&value.shortest()) {
+            (at, behind).hash(&mut hasher);
+            rest = before;
+        }
+    }
+    rest.hash(&mut hasher);
+    hasher.finish()
+}
+
+fn unless_plain(key: &[u8]) -> Option<Key> {
     let may_differ = match key {
         [b'{' | b'[' | b'"' | b' ', ..] => true,
         [b'-' | b'0'..=b'9', ..] => !key.iter().all(u8::is_ascii_digit),
         _ => false,
     };
-    let parsed = may_differ.then(|| Key::parse(key)).flatten()?;
-    (parsed.plain(&parsed.values) != key).then(|| [&parsed.prefix_in_index(), key].concat())
+    may_differ.then(|| Key::parse(key)).flatten().filter(|parsed| parsed.plain(&parsed.values) != key)
 }
 
 /// False if a plain key can only find the row with its own bytes.
@@ -88,20 +111,41 @@ pub(super) fn look_up(
         Ok::<_, StateError>(rows.into_iter().flatten().flatten().next())
     };
     let Some(wanted) = Key::parse(key) else { return first_row(&[key.to_vec()]) };
-    let is_equal = |key: &Vec<u8>| Key::parse(key).is_some_and(|row| wanted.finds(&row, rules));
-    let mut usual = vec![key.to_vec(), wanted.plain(&wanted.values_for(&rules.names.table, rules))];
-    usual.extend(wanted.values.first().filter(|_| !wanted.is_composite).map(|only| only.text.clone().into()));
-    usual.retain(is_equal);
-    if let Some(row) = first_row(&usual)? {
+    if let Some(row) = first_row(&wanted.usual_keys(key, rules))? {
         return Ok(Some(row));
     }
+    let entries = indexed(copies, &wanted.prefix_in_index(), usize::MAX)?;
+    first_row(&wanted.keys_among(&entries, rules))
+}
+
+/// Returns the keys whose rows [`look_up`] would find in a table with this index.
+pub(super) fn candidates(key: &[u8], rules: &EqualKeys, index: &BTreeSet<Vec<u8>>) -> Vec<Vec<u8>> {
+    let Some(wanted) = Key::parse(key) else { return vec![key.to_vec()] };
     let prefix = wanted.prefix_in_index();
-    let others =
-        indexed(copies, &prefix, usize::MAX)?.into_iter().map(|entry| entry[prefix.len()..].to_vec());
-    first_row(&Vec::from_iter(others.filter(is_equal)))
+    let entries = index.range(prefix.clone()..).take_while(|entry| entry.starts_with(&prefix));
+    [wanted.usual_keys(key, rules), wanted.keys_among(entries, rules)].concat()
 }
 
 impl Key {
+    /// Returns the equal keys that need no index. `bytes` are its own.
+    fn usual_keys(&self, bytes: &[u8], rules: &EqualKeys) -> Vec<Vec<u8>> {
+        let mut usual = vec![bytes.to_vec(), self.plain(&self.values_for(&rules.names.table, rules))];
+        usual.extend(self.values.first().filter(|_| !self.is_composite).map(|only| only.text.clone().into()));
+        usual.retain(|key| Self::parse(key).is_some_and(|row| self.finds(&row, rules)));
+        usual
+    }
+
+    /// Returns the equal keys among entries of an index.
+    fn keys_among<'a>(
+        &self,
+        entries: impl IntoIterator<Item = &'a Vec<u8>>,
+        rules: &EqualKeys,
+    ) -> Vec<Vec<u8>> {
+        let keys = entries.into_iter().map(|entry| &entry[INDEX.len() + size_of::<u32>()..]);
+        let equal = keys.filter(|key| Self::parse(key).is_some_and(|row| self.finds(&row, rules)));
+        equal.map(<[u8]>::to_vec).collect()
+    }
+
     /// Returns `None` for a key that is not text, or is too long.
     fn parse(key: &[u8]) -> Option<Self> {
         let text = str::from_utf8(key).ok().filter(|_| key.len() <= KEY_BYTES_MAX)?;
@@ -239,5 +283,31 @@ impl<'de> Visitor<'de> for Members {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         std::iter::from_fn(|| map.next_entry::<String, &RawValue>().transpose()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_that_are_written_alike_have_one_style() {
+        let styles = [
+            &["7", "x", "1.5", r#"[7,"a"]"#, "007"][..],
+            &[r#"[7, "a"]"#, r#"[77, "b7"]"#],
+            &[r#"[7 ,"a"]"#],
+            &[r#"{"id1":1}"#, r#"{"id1":23}"#],
+            &[r#"{"id1":"1"}"#],
+            &[r#"{"a":1,"b":1}"#, r#"{"a":2,"b":3}"#],
+            &[r#"{"b":1,"a":1}"#],
+            &["12.0", "3.0"],
+            &["12.00"],
+            &[r#""\u00e9""#],
+            &[r#""\u00E9""#],
+        ]
+        .map(|keys| BTreeSet::from_iter(keys.iter().map(|key| style_of(key.as_bytes()))));
+        assert_eq!(styles[0], BTreeSet::from([PLAIN]));
+        assert!(styles.iter().all(|of| of.len() == 1), "{styles:?}");
+        assert_eq!(BTreeSet::from_iter(&styles).len(), styles.len());
     }
 }

@@ -57,6 +57,7 @@ pub struct StageTable {
 pub(super) struct Table {
     parts: Arc<Parts>,
     equal_keys: Option<Arc<EqualKeys>>,
+    is_partitioned: bool,
     /// Replaces the parts in a shadow.
     pinned: Option<Arc<PinnedRows>>,
 }
@@ -119,7 +120,8 @@ impl Tables {
                 whole.push((Arc::clone(&table.topic), Arc::downgrade(&parts)));
             }
             let equal_keys = table.equal_keys.clone().map(Arc::new);
-            tables.insert(table.name.clone(), Table { parts, equal_keys, pinned: None });
+            let is_partitioned = table.is_partitioned;
+            tables.insert(table.name.clone(), Table { parts, equal_keys, is_partitioned, pinned: None });
         }
         Ok(tables)
     }
@@ -414,8 +416,12 @@ impl Table {
             return pinned.scan(start, end, expected, each);
         }
         if let Some(rules) = self.equal_keys.as_deref().filter(|_| start == QUERY) {
-            let has_other_rows = self.with_copies(|copies| equal_keys::has_other_rows(copies, rules))?;
-            let bytes = if has_other_rows { vec![b'1'] } else { Vec::new() };
+            let bytes = match self.with_copies(|copies| equal_keys::has_other_rows(copies, rules))? {
+                true => vec![b'1'],
+                // The keys of other partitions are only known to the check of lookups.
+                false if self.is_partitioned => vec![b'0'],
+                false => Vec::new(),
+            };
             let _ = each(QUERY, &Entry { bytes, ..Entry::default() });
             return Ok(());
         }

@@ -3,15 +3,18 @@
 //! While one known partitioner explains all keys, none is in two partitions, and nothing else is stored. Otherwise the topic
 //! is read again, to *list* the places of each key.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::BuildHasher as _;
 use std::ops::Range;
 
 use foldhash::fast::RandomState;
+use millstream_description::CHANGE_HEADER;
 use millstream_port::{Changelog, Changelogs, StateError};
 use millstream_record::Record;
 
+use super::equal_keys::{index_entry, style_of};
 use super::side_read::{ANSWER_TIME_MAX, Progress, READ_TIME_MAX, read};
+use super::table_rows::is_truncate;
 use crate::growth::CopiedRows;
 use crate::partitioner::Partitioner;
 
@@ -21,6 +24,19 @@ pub(super) const KEYS_MAX: usize = 3_000_000;
 const FIRST_RECORDS: usize = 256;
 /// The most reads that search for them. A topic may have only a few keys, which several partitioners explain.
 const FIRST_READS_MAX: usize = 16;
+/// The most bytes of the keys in an index.
+const INDEX_BYTES_MAX: usize = 64 * KEYS_MAX;
+/// One of so many styles is neither the plain one, nor that of any given key. So further ones change nothing.
+const STYLES_MAX: usize = 3;
+
+/// The least that a read must store.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Detail {
+    Partitioners,
+    Places,
+    /// The places, and an index of the keys that are not [plain](super::equal_keys).
+    Index,
+}
 
 /// The last record of a key in one partition.
 #[derive(Debug, Clone, Copy)]
@@ -36,6 +52,8 @@ pub(super) struct Place {
 struct Places {
     first: HashMap<u64, Place, RandomState>,
     further: HashMap<u64, Vec<Place>, RandomState>,
+    index: Option<BTreeSet<Vec<u8>>>,
+    index_bytes: usize,
     lacks_keys: bool,
 }
 
@@ -51,7 +69,11 @@ pub(super) struct TopicKeys {
     topic_id: Option<String>,
     /// Those that explain each key so far.
     partitioners: Vec<Partitioner>,
+    /// The first styles of its keys, if it is a table for lookups.
+    styles: Option<Vec<u64>>,
     records: usize,
+    /// The timestamp of its last TRUNCATE.
+    truncated_ms: Option<i64>,
     places: Option<Places>,
 }
 
@@ -73,6 +95,14 @@ impl Places {
             None if has_room => drop(self.first.insert(hash, new)),
             None => self.lacks_keys = true,
         }
+        let Some((index, entry)) = self.index.as_mut().and_then(|index| Some((index, index_entry(key)?)))
+        else {
+            return;
+        };
+        self.lacks_keys |= self.index_bytes >= INDEX_BYTES_MAX;
+        if !self.lacks_keys && index.insert(entry) {
+            self.index_bytes += key.len();
+        }
     }
 }
 
@@ -86,9 +116,30 @@ impl TopicKeys {
             ranges,
             topic_id: None,
             partitioners: Partitioner::ALL.into(),
+            styles: None,
             records: 0,
+            truncated_ms: None,
             places: None,
         }
+    }
+
+    pub(super) fn noting_styles(self, notes: bool) -> Self {
+        Self { styles: notes.then(Vec::new), ..self }
+    }
+
+    pub(super) fn styles(&self) -> &[u64] {
+        self.styles.as_deref().unwrap_or_default()
+    }
+
+    /// It is empty before a read with [`Detail::Index`].
+    pub(super) fn index(&self) -> &BTreeSet<Vec<u8>> {
+        static EMPTY: BTreeSet<Vec<u8>> = BTreeSet::new();
+        self.places.as_ref().and_then(|places| places.index.as_ref()).unwrap_or(&EMPTY)
+    }
+
+    /// False if a tombstone or a later TRUNCATE has deleted it.
+    pub(super) fn is_row(&self, place: &Place) -> bool {
+        !place.is_tombstone && self.truncated_ms <= Some(place.timestamp)
     }
 
     pub(super) fn ranges(&self) -> &[Range<i64>] {
@@ -143,16 +194,21 @@ impl TopicKeys {
         if self.partitioners.len() < 2 { Ok(()) } else { unreadable }
     }
 
-    /// Reads all records that the topic has now. Lists their keys if `lists` is true, or if no partitioner explains them.
-    pub(super) async fn read_all(&mut self, logs: &dyn Changelogs, lists: bool) -> Result<(), StateError> {
+    /// Reads all records that the topic has now. Also lists their keys if no partitioner explains them.
+    pub(super) async fn read_all(&mut self, logs: &dyn Changelogs, detail: Detail) -> Result<(), StateError> {
         let ends = logs.ends(&self.reader, &Vec::from_iter(0..self.partitions())).await?;
         if *self.topic_id.get_or_insert_with(|| ends.topic_id.clone()) != ends.topic_id {
             *self = Self { topic_id: Some(ends.topic_id), ..self.unread() };
         }
-        let must_list = |keys: &Self| keys.places.is_none() && (lists || keys.partitioners.is_empty());
+        let must_list = |keys: &Self| match &keys.places {
+            None => detail >= Detail::Places || keys.partitioners.is_empty(),
+            Some(places) => detail == Detail::Index && places.index.is_none(),
+        };
         loop {
             if must_list(self) {
-                (self.progress, self.places) = (self.unread().progress, Some(Places::default()));
+                let places =
+                    Places { index: (detail == Detail::Index).then(BTreeSet::new), ..Places::default() };
+                (self.progress, self.places) = (self.unread().progress, Some(places));
             }
             for (partition, end) in (0..).zip(&ends.offsets) {
                 while self.progress[index(partition)].next_offset < *end && !must_list(self) {
@@ -194,17 +250,26 @@ impl TopicKeys {
     }
 
     fn add(&mut self, record: &Record<'_>, place: Place) {
-        let Some(key) = record.key else { return };
+        let Some(key) = record.key else {
+            let mark = record.headers.clone().last_of(CHANGE_HEADER.as_bytes()).and_then(|of| of.value);
+            if is_truncate(mark, record.value) {
+                self.truncated_ms = self.truncated_ms.max(Some(place.timestamp));
+            }
+            return;
+        };
         let count = self.partitions();
         self.records += 1;
         self.partitioners.retain(|each| each.partition(key, count) == place.partition);
+        if let Some(styles) = self.styles.as_mut().filter(|styles| styles.len() < STYLES_MAX) {
+            styles.extend(Some(style_of(key)).filter(|style| !styles.contains(style)));
+        }
         if let Some(places) = self.places.as_mut().filter(|_| self.rows.has(record.value, &record.headers)) {
             places.put(key, place);
         }
     }
 
     fn unread(&self) -> Self {
-        Self::new(self.reader.clone(), self.rows, self.ranges.clone())
+        Self::new(self.reader.clone(), self.rows, self.ranges.clone()).noting_styles(self.styles.is_some())
     }
 
     fn too_slow(&self, partition: i32) -> StateError {

@@ -66,8 +66,8 @@ struct Enrich {
     by: Option<JsonFields>,
     /// The call in which `forms` was updated. The table can change between two calls.
     updated_in: Option<u64>,
-    /// The last answer of [`Self::has_equal_keys`], and the number of its call.
-    equal_keys: Option<(u64, Option<bool>)>,
+    /// The last answer of [`Self::mark_of_table`], and the number of its call.
+    equal_keys: Option<(u64, Option<Mark>)>,
     envelopes: Envelopes,
     has_warned: bool,
 }
@@ -145,6 +145,15 @@ impl Transform for Enrich {
     }
 }
 
+/// What the host says about the keys of a table.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mark {
+    PlainKeys,
+    /// Other partitions may have other keys.
+    PlainPartition,
+    OtherKeys,
+}
+
 impl Enrich {
     /// Reads the rows of the next records together, if their keys are texts or digits.
     fn prefetch(&self, record: &Record<'_>) -> Result<()> {
@@ -166,7 +175,7 @@ impl Enrich {
     fn look_up(&mut self, key: &[u8], field: Option<&FieldKey<'_>>) -> Result<Option<Bytes>> {
         // A row with the same bytes may have its columns in another order.
         let is_composite = field.is_none() && key.starts_with(b"[");
-        if is_composite && self.has_equal_keys(false)? {
+        if is_composite && self.mark_of_table()? == Some(Mark::OtherKeys) {
             return self.table.get([EQUAL, key].concat());
         }
         if let Some(value) = self.table.get(key)? {
@@ -174,7 +183,10 @@ impl Enrich {
             return Ok(Some(value));
         }
         self.read_first_key()?;
-        let Some(has_objects) = self.has_objects else { return Ok(None) };
+        // The other partitions of a partitioned table may have rows.
+        if self.has_objects.is_none() && !self.has_equal_keys(false)? {
+            return Ok(None);
+        }
         let call = self.table.call_number();
         if self.updated_in.replace(call) != Some(call) {
             self.forms.update(&self.table)?;
@@ -186,7 +198,7 @@ impl Enrich {
             let typed = field.map(|field| format!(r#"{{"schema":null,"payload":{}}}"#, field.json));
             value = self.table.get([EQUAL, typed.as_ref().map_or(key, String::as_bytes)].concat())?;
         }
-        if has_objects {
+        if self.has_objects == Some(true) {
             let has_form = field.is_some() && !self.forms.known.is_empty();
             self.fitting_key.note(has_form || value.is_some() || key.starts_with(b"{"));
         }
@@ -196,13 +208,21 @@ impl Enrich {
     /// True if the host can find a row by another key than its own. It never can under the legacy rules. A key that `is_json`
     /// can have another spelling than the table's plain keys.
     fn has_equal_keys(&mut self, is_json: bool) -> Result<bool> {
+        Ok(self.mark_of_table()?.is_some_and(|mark| mark != Mark::PlainKeys || is_json))
+    }
+
+    fn mark_of_table(&mut self) -> Result<Option<Mark>> {
         let call = self.table.call_number();
-        let has_others = match self.equal_keys {
-            Some((asked_in, has_others)) if asked_in == call => has_others,
-            _ => self.table.scan(EQUAL)?.next().transpose()?.map(|(_, mark)| !mark.is_empty()),
+        let mark = match self.equal_keys {
+            Some((asked_in, mark)) if asked_in == call => mark,
+            _ => self.table.scan(EQUAL)?.next().transpose()?.map(|(_, mark)| match &mark[..] {
+                b"" => Mark::PlainKeys,
+                b"0" => Mark::PlainPartition,
+                _ => Mark::OtherKeys,
+            }),
         };
-        self.equal_keys = Some((call, has_others));
-        Ok(has_others.is_some_and(|has_others| has_others || is_json))
+        self.equal_keys = Some((call, mark));
+        Ok(mark)
     }
 
     /// Tries the other spellings of a field's value.

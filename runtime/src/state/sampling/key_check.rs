@@ -16,8 +16,9 @@ use super::key_survey::{KeySurvey, keys_of};
 use crate::batch::InputBatch;
 use crate::clock::SharedClock;
 use crate::partitioner::Partitioner;
-use crate::state::call::StateChanges;
+use crate::state::call::{LOOKED_UP_BYTES_MAX, StateChanges};
 use crate::state::changelog::Form;
+use crate::state::equal_keys::placed;
 use crate::state::key_places::{
     REMEDY, REMEDY_BEFORE_SHUFFLE, REMEDY_BEHIND_PLUGIN, describe, reader_beside, shown,
 };
@@ -131,6 +132,13 @@ impl KeyCheck {
         for table in self.tables.iter().filter(|table| call.looked_up(&table.name).next().is_some()) {
             let keys = Vec::from_iter(call.looked_up(&table.name));
             let missed = match &self.split_keys {
+                Some(_) if !call.has_noted_all(&table.name) => {
+                    return Err(StateError::Fatal(format!(
+                        "can't check the lookups in table {:?}: one call looks up more than {LOOKED_UP_BYTES_MAX} bytes of \
+                         keys; write \"partitioned: false\" for the table",
+                        table.name
+                    )));
+                }
                 Some(exact) => exact.find_missed(table, at, &keys).await?,
                 None => self.missed_in_sample(table, at, &keys, &reader).await,
             };
@@ -144,22 +152,22 @@ impl KeyCheck {
         self.check_input(input, call, &reader, partitions).await.map_err(StateError::Fatal)
     }
 
-    async fn missed_in_sample<'a>(
+    async fn missed_in_sample(
         &self,
         table: &StageTable,
         (partition, partitions): (i32, i32),
-        keys: &[&'a [u8]],
+        keys: &[&[u8]],
         reader: &Changelog,
-    ) -> Option<Missed<'a>> {
+    ) -> Option<Missed> {
         let mut surveys = self.surveys.lock().await;
         let new = || KeySurvey::new(std::slice::from_ref(&table.topic), partitions, Form::Table);
         let survey = surveys.entry(Some(table.name.clone())).or_insert_with(new);
         survey.update(&*self.backend.changelogs, reader, self.clock.monotonic()).await;
         self.warn_if_blind(&survey.sample, "write \"partitioned: false\" for the table");
-        keys.iter().find_map(|&key| {
+        keys.iter().filter_map(|key| placed(key)).find_map(|key| {
             let Misplaced { other, is_seen, .. } =
                 survey.sample.misplaced(key, KeyPlace { topic: 0, partition })?;
-            Some(Missed { key, partition: other.partition, is_seen })
+            Some(Missed { key: key.to_vec(), is_respelled: false, partition: other.partition, is_seen })
         })
     }
 
@@ -301,19 +309,19 @@ impl KeyCheck {
         )
     }
 
-    fn table_failure(&self, table: &StageTable, missed: &Missed<'_>, (at, partitions): (i32, i32)) -> String {
-        let Missed { key, partition: other, is_seen } = *missed;
+    fn table_failure(&self, table: &StageTable, missed: &Missed, (at, partitions): (i32, i32)) -> String {
+        let Missed { ref key, is_respelled, partition: other, is_seen } = *missed;
         let is_ours = Partitioner::Murmur2.partition(key, partitions) == other;
-        let by = match is_ours && self.keys_from == KeysFrom::Producers {
+        let by = match is_ours && !is_respelled && self.keys_from == KeysFrom::Producers {
             true => ", or give the stage this key: add \"by: $key\" or \"by: FIELD\"",
             false => "",
         };
         format!(
-            "table {:?} is not partitioned like the input: key {:?} is looked up in partition {}, but {} in {}; write \
+            "table {:?} is not partitioned like the input: key {:?} is looked up in partition {at}{}, but {} in {}; write \
              \"partitioned: false\" for the table{by}",
             table.name,
             shown(key),
-            at,
+            if is_respelled { " with another spelling" } else { "" },
             if is_seen { "is" } else { "would be" },
             describe(key, other, &table.topic, partitions),
         )

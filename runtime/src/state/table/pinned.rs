@@ -38,7 +38,7 @@ impl Table {
     pub(in crate::state) fn pinned(&self) -> Self {
         let parts = self.pinned.as_ref().map_or_else(|| Arc::downgrade(&self.parts), |of| of.parts.clone());
         let pinned = PinnedRows { parts, equal_keys: self.equal_keys.clone(), read: Mutex::default() };
-        Self { parts: Arc::default(), equal_keys: self.equal_keys.clone(), pinned: Some(Arc::new(pinned)) }
+        Self { parts: Arc::default(), pinned: Some(Arc::new(pinned)), ..self.clone() }
     }
 
     /// Returns the rows that it repeats.
@@ -64,7 +64,8 @@ impl PinnedRows {
             return Err(StateError::Fatal(format!("a batch reads more than {BYTES_MAX} bytes of a table")));
         }
         let parts = self.parts.upgrade().ok_or_else(|| StateError::Fatal(MOVED.to_owned()))?;
-        Ok(Table { parts, equal_keys: self.equal_keys.clone(), pinned: None })
+        // No check follows the lookups of a shadow.
+        Ok(Table { parts, equal_keys: self.equal_keys.clone(), is_partitioned: false, pinned: None })
     }
 
     pub(super) fn look_up(
