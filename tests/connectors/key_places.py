@@ -4,6 +4,7 @@ import json
 import zlib
 from collections import Counter
 from collections.abc import Callable, Iterable
+from typing import TypeVar
 
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
@@ -21,13 +22,14 @@ PARTITIONS = 3
 COMPACTED = {"partitions": PARTITIONS, "config": {"cleanup.policy": "compact"}}
 COUNT = builtin("aggregate", values={"n": "count"})
 Place = Callable[[int], int]
+Key = TypeVar("Key", int, str)
 
 
 def own(key: int) -> int:
     return key % PARTITIONS
 
 
-def crc32(key: int) -> int:
+def crc32(key: int | str) -> int:
     return zlib.crc32(str(key).encode()) % PARTITIONS
 
 
@@ -35,7 +37,7 @@ def beside(place: Place) -> Place:
     return lambda key: (place(key) + 1) % PARTITIONS
 
 
-def send(node: Node, topic: str, keys: Iterable[int], place: Place, group: int = 1) -> None:
+def send(node: Node, topic: str, keys: Iterable[Key], place: Callable[[Key], int], group: int = 1) -> None:
     producer = Producer({"bootstrap.servers": node.bootstrap})
     for key in keys:
         producer.produce(topic, json.dumps({"g": group}), str(key), place(key), timestamp=PAST + group)
@@ -276,6 +278,78 @@ def test_a_partitioned_lookup_stops_at_a_row_behind_a_large_table(node: Node) ->
 
 
 @not_in_gate
+def test_a_partitioned_lookup_stops_at_an_equal_key_in_another_partition(node: Node) -> None:
+    # The table's form, the record's form, and a key that equals no row.
+    cases = [('[%d, "a"]', '[%d,"a"]', '["a",1]'), ("%d", '"%d"', '"x"'), ('{"id":%d}', "%d", '{"other":1}')]
+    for at, (of_table, of_record, unequal) in enumerate(cases):
+        name = f"spelled{at}"
+        stage = builtin("enrich", table="t") | {"tables": {"t": {"topic": f"{name}.t", "partitioned": True}}}
+        topics = {f"{name}.in": kept(PARTITIONS), f"{name}.out": kept(PARTITIONS), f"{name}.t": COMPACTED}
+        stages = {"s": stage | {"from": f"{name}.in", "to": f"{name}.out"}}
+        node.apply({"pipeline": name, "topics": topics, "stages": stages})
+        # The record's partition of the table stays empty.
+        moved = next(n for n in range(1, 99) if crc32(of_table % n) != crc32(of_record % n))
+        send(node, f"{name}.t", [of_table % moved], crc32)
+        results = {of_table % moved: {"g": 1, "t": {"g": 1}}}
+        results |= {key: {"g": 1, "t": None} for key in (unequal, of_table % 100, of_record % 100)}
+        send(node, f"{name}.in", results, crc32)
+        expect(node, f"{name}.out", results)
+        send(node, f"{name}.in", [of_record % moved], crc32)
+        expect_reason(node, f"of {name}.t")
+        equal(len(results), len(node.records(f"{name}.out")))
+    expect_reason(node, "with another spelling")
+
+
+@not_in_gate
+def test_a_stage_with_another_input_stops_before_it_moves_a_result_of_an_unknown_partitioner(node: Node) -> None:
+    table = kept(PARTITIONS) | {"kind": "table"}
+    file: Row = {"pipeline": "other", "topics": {"other.a": table, "other.b": table, "other.out": table}}
+    for group, topic in enumerate(("other.a", "other.b")):
+        file["stages"] = {"s": {"from": topic, "to": "other.out"}}
+        node.run("apply", node.write(file), "--force")
+        send(node, topic, range(30), own, group)
+        expect(node, "other.out", {str(key): {"g": group} for key in range(30)})
+    send(node, "other.b", [7], beside(own), 2)
+    expect_reason(node, "a key would get a second row")
+    equal({1}, set(places(node, "other.out").values()))
+
+
+@not_in_gate
+def test_a_table_keeps_its_partitions_when_a_deleted_stage_gets_a_successor(node: Node) -> None:
+    table = kept(PARTITIONS) | {"kind": "table"}
+    for group, place in enumerate((crc32, own)):
+        name = f"heir{group}"
+        stages = {"s": {"from": f"{name}.in", "to": "heir.out"}}
+        file = {"pipeline": name, "topics": {f"{name}.in": table, "heir.out": table}, "stages": stages}
+        node.run("apply", node.write(file), "--force")
+        send(node, f"{name}.in", range(30), place, group)
+        expect(node, "heir.out", {str(key): {"g": group} for key in range(30)})
+        node.run("pipeline", "delete", name)
+    equal({1}, set(places(node, "heir.out").values()))
+
+
+@not_in_gate
+def test_a_state_that_continues_without_its_by_keeps_the_partitions_of_its_keys(node: Node) -> None:
+    apply(node, "goes", COUNT | {"by": "$key"})
+    producer = Producer({"bootstrap.servers": node.bootstrap, "partitioner": "murmur2"})
+    for key in range(30):
+        producer.produce("goes.in", "{}", str(key))
+    assert producer.flush(PATIENCE) == 0
+    expect(node, "goes.out", {str(key): {"n": 1} for key in range(30)})
+    lines = node.run("consume", "-t", "goes.in", "--from", "beginning", "--until-end", "-f", "%k %p\n").splitlines()
+    murmur2 = {int(key): int(partition) for key, partition in map(str.split, lines)}
+    node.run("pipeline", "pause", "goes/s.by")
+    apply(node, "goes", COUNT)
+    forget(node, "goes.in")
+    send(node, "goes.in", range(10), murmur2.__getitem__)
+    counts = {str(key): {"n": 1 + (key < 10)} for key in range(30)}
+    expect(node, "goes.out", counts)
+    send(node, "goes.in", [17], beside(murmur2.__getitem__))
+    expect_stop(node, "goes", 17)
+    expect(node, "goes.out", counts)
+
+
+@not_in_gate
 def test_an_update_in_another_partition_of_one_of_two_large_inputs_is_noticed(node: Node) -> None:
     stage = builtin("aggregate", by="g", emit="batch", values={"n": "count"}) | {"from": ["two.a", "two.b"]}
     topics = {"two.a": COMPACTED, "two.b": COMPACTED, "two.out": kept(1)}
@@ -301,6 +375,10 @@ def main() -> None:
         test_a_copy_follows_a_new_partitioner_only_while_the_order_is_known,
         test_a_join_and_a_query_stop_although_they_read_the_tombstone_first,
         test_a_partitioned_lookup_stops_at_a_row_behind_a_large_table,
+        test_a_partitioned_lookup_stops_at_an_equal_key_in_another_partition,
+        test_a_stage_with_another_input_stops_before_it_moves_a_result_of_an_unknown_partitioner,
+        test_a_table_keeps_its_partitions_when_a_deleted_stage_gets_a_successor,
+        test_a_state_that_continues_without_its_by_keeps_the_partitions_of_its_keys,
         test_an_update_in_another_partition_of_one_of_two_large_inputs_is_noticed,
     ]
     for platform in chosen_platforms():

@@ -180,9 +180,8 @@ impl Pipelines {
         };
         let mut warnings = Vec::new();
         let (snapshot, change) = (self.node.snapshot(), Change::new(&self.node, document).ok());
-        if let Some(change) = &change {
-            table_places::keep_rows_in_place(&self.node, &change.new.spec).await?;
-        }
+        table_places::keep_rows_in_place(&self.node, &document.spec().map_err(PipelineError::Problems)?)
+            .await?;
         let keeps_build = Rebuild::running(&snapshot, name).is_some_and(|build| {
             // A switch may wait for a sink that only this change can mend.
             (build.has_written(&snapshot) && change.as_ref().is_some_and(Change::keeps_stages))

@@ -12,6 +12,20 @@ use crate::time::Flows;
 const WAITS_MAX: u32 = 3;
 const WAIT: Duration = Duration::from_secs(1);
 
+/// Repeats a check while it finds a conflict, for a few seconds.
+pub(super) async fn outlasting<F>(check: impl Fn() -> F) -> Result<(), StateError>
+where
+    F: Future<Output = Result<(), StateError>>,
+{
+    for _ in 0..WAITS_MAX {
+        match check().await {
+            Err(StateError::Fatal(_)) => tokio::time::sleep(WAIT).await,
+            checked => return checked,
+        }
+    }
+    check().await
+}
+
 impl StageShared {
     pub(super) fn new_split_keys(
         &self,
@@ -19,7 +33,7 @@ impl StageShared {
         offsets: Option<(Arc<dyn Flows>, String)>,
     ) -> SplitKeys {
         let (keys, mut check) = (&self.spec.keys, SplitKeys::new(backend.clone(), &self.spec.changelog()));
-        check.offsets = offsets;
+        (check.offsets, check.writes_as) = (offsets, self.spec.writes_as());
         check.stops_at_limit = keys.edition.is_some();
         if keys.ordered_rows.is_some() || keys.can_order_for_others {
             check.growth = Growth::Followed;
@@ -41,13 +55,7 @@ impl StageShared {
 
     /// Does the same, but gives a conflict some time to end.
     pub(crate) async fn await_order(&self, input: &InputBatch) -> Result<(), StateError> {
-        for _ in 0..WAITS_MAX {
-            match self.check_order(input).await {
-                Err(StateError::Fatal(_)) => tokio::time::sleep(WAIT).await,
-                checked => return checked,
-            }
-        }
-        self.check_order(input).await
+        outlasting(|| self.check_order(input)).await
     }
 
     /// A port that follows the cuts of a topic relies on the check between them, even if the topic is no table.

@@ -122,7 +122,7 @@ pub struct RunnerSpec {
 }
 
 /// The facts about a stage's plugins that decide how its keys are placed and checked, and how its batches are cut.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeyUse {
     /// True if an output goes to the partition of its key's hash even if the key is unchanged.
     pub is_always_hashed: bool,
@@ -140,6 +140,9 @@ pub struct KeyUse {
     pub edition: Option<u8>,
     /// Places the outputs. It is that of the producers if a state or a table had their partitions before the stage's last edit.
     pub partitioner: Partitioner,
+    /// The indexes of the result tables that no known partitioner had placed before its last edit, each with its number of
+    /// partitions at that time. It stops at a key that would move.
+    pub checked_results: Vec<(usize, i32)>,
     /// The most records of a call, if a plugin needs so long for each that a large batch would exceed its time limit.
     pub call_records_max: Option<usize>,
     /// For each plugin, and for the one that a shuffle adds.

@@ -10,6 +10,7 @@ mod on_error;
 mod placing;
 pub(super) mod processor;
 mod rest;
+mod result_places;
 mod starts;
 mod state_limit;
 mod table_outputs;

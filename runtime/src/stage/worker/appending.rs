@@ -25,9 +25,6 @@ impl BatchProcessor {
     /// Adds the outputs and dead letters of a batch to the unit, all of them or none. Returns the number of rejected
     /// records.
     pub(super) async fn append(&mut self, input: &InputBatch) -> Result<usize, Halt> {
-        self.shared.feed_batch(input);
-        self.chains.of_mut(input.partition).forget_answers(input);
-        self.outage_wait = Duration::ZERO;
         let KeyUse { is_always_hashed, partitioner, broadcasts, table_outputs, .. } = self.shared.spec.keys;
         let placing = Placing {
             stays_with: (!is_always_hashed).then(|| self.input_partitions(input)),
@@ -35,6 +32,10 @@ impl BatchProcessor {
             partitioner,
             broadcasts,
         };
+        self.check_results(input, placing).await?;
+        self.shared.feed_batch(input);
+        self.chains.of_mut(input.partition).forget_answers(input);
+        self.outage_wait = Duration::ZERO;
         self.chains.of_mut(input.partition).number_outputs(input, |may_move| {
             self.unit.assembler.spreads(placing.stays_with.filter(|_| !may_move))
         });
