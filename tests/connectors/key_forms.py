@@ -117,6 +117,10 @@ def test_the_first_edition_keeps_the_order_of_listed_fields(node):
 @not_in_gate
 def test_a_list_meets_a_query_in_the_order_of_its_select(node):
     """The key of a query has its columns in the order of the input, so `shop` comes first."""
+
+    def totals_in(topic):
+        return {(row["shop"], row["day"]): row["total"] for row in rows(node, topic).values()}
+
     for edition, fields in ((1, ["day", "shop"]), (1, ["shop", "day"]), (1, ["date", "shop"]), (2, ["date", "store"])):
         name = f"select{edition}{fields[0]}"
         stages = {
@@ -130,7 +134,8 @@ def test_a_list_meets_a_query_in_the_order_of_its_select(node):
         apply(node, name, stages, topics, edition=edition)
         send(node, f"{name}.in", SALES.items())
         expected = {group: total for group, total in sums(SALES).items() if group[0] < group[1]}
-        node.run("pipeline", "flush", name)
+        # A flush would make the next records late for the join by time.
+        until_equal(lambda of=f"{name}.query": totals_in(of), dict(sums(SALES)), f"{name}.query")
         later = [{"shop": shop, "store": shop, "day": day, "date": day} for shop, day in expected]
         send(node, f"{name}.later", enumerate(later))
 
