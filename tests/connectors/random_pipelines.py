@@ -330,6 +330,9 @@ def test_each_pipeline_is_exact_or_refused(node: Node, files: PluginFiles) -> No
         f"{len(cases)} pipelines: {len(exact)} exact ({with_results} with results, {emptied} emptied their state), "
         f"{outcomes['refused']} refused, {outcomes['stopped']} stopped with an error, {outcomes['wrong']} wrong"
     )
+    ended = (case for case in cases if case.outcome in ("refused", "stopped"))
+    reasons = Counter(next(iter(case.draft.doubts), "moved keys") for case in ended)
+    print("refused or stopped:", ", ".join(f"{count} for {reason}" for reason, count in reasons.most_common()))
     equal([], [case.draft.name for case in cases if case.outcome == "wrong"])
     assert first or len(cases) < PIPELINES_OF_A_NODE or (with_results and emptied), "the seeds have tested nothing"
 
