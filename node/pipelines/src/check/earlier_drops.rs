@@ -39,7 +39,7 @@ impl Checker {
                 part.name
             );
             let remedy = format!(
-                "apply the file with --swap, and then pause the pipeline and run `millstream pipeline reset {} --to beginning`",
+                "after an apply with --swap, pause the pipeline and run `millstream pipeline reset {} --to beginning`",
                 new.spec.name
             );
             if building != Building::Never {
