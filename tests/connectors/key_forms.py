@@ -263,6 +263,23 @@ def test_a_lookup_finds_plain_keys_by_other_spellings(node):
 
 
 @not_in_gate
+def test_a_lookup_by_key_finds_a_whole_number_with_a_fraction(node):
+    for edition in (1, 2):
+        name, look = f"zeros{edition}", builtin("enrich", table="t") | {"tables": {"t": "@t"}}
+        apply(node, name, {"key": look, "field": look | {"by": "k"}}, {"@t": TABLE}, edition=edition)
+        send(node, f"{name}.t", [(key, key) for key in ("12.0", "13", "14", "14.0", "1.10", "1e2")])
+        send(node, f"{name}.in", [(key, {"k": float(key)}) for key in ("12", "13.0", "14.0", "100", "2.5")])
+        neither = {"12": "12.0", "100": None, "2.5": None}
+        for stage, expected in (("key", {"13.0": "13", "14.0": "14.0"}), ("field", {"13": "13", "14": "14"})):
+            topic = f"{name}.{stage}"
+            until_equal(lambda of=topic: {key: row["t"] for key, row in rows(node, of).items()}, neither | expected, topic)
+        send(node, f"{name}.in", [("1.1", {"k": 1.1})])
+    until_equal(lambda: rows(node, "zeros1.key").get("1.1"), {"k": 1.1, "t": None}, "edition 1 compares texts")
+    expect_stop(node, "has the key 1.1 only with other zeros")
+    equal(5, len(rows(node, "zeros2.key")))
+
+
+@not_in_gate
 def test_a_lookup_pairs_columns_by_name(node):
     stages = {"totals": totals(["day", "shop"]), "query": {"sql": query("day, shop").replace("sales", '"@in"')}}
     for name in ("totals", "query"):

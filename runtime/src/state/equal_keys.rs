@@ -263,11 +263,19 @@ impl Value {
             || self.number().is_some_and(|number| number.to_string() == self.text)
     }
 
+    /// Returns `12` for `12.0`, unless it is in quotes.
+    fn without_fraction(&self) -> Option<&str> {
+        let (whole, fraction) = self.text.split_once('.').unwrap_or((&self.text, ""));
+        let is_whole = self.spelling == Spelling::Untyped && fraction.bytes().all(|digit| digit == b'0');
+        (is_whole && self.number().is_some()).then_some(whole)
+    }
+
     /// Compares two whole keys. A number finds `1.50` for 1.5, but the text `1.1` does not find `1.10`.
     fn finds(&self, row: &Self) -> bool {
         self.text == row.text
             || (self.spelling == Spelling::Json && self.shortest() == row.shortest())
             || (row.spelling == Spelling::Json && self.text == row.shortest())
+            || self.without_fraction().is_some_and(|whole| row.without_fraction() == Some(whole))
     }
 }
 

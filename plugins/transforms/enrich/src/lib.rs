@@ -19,7 +19,8 @@ use key_form::{FieldKey, KeyForm, KeyForms};
 use millstream_sdk::description::{Description, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
-use millstream_sdk::{Expected, FieldPath, JsonFields, JsonObject, check_json_nesting, json_text};
+use millstream_sdk::{Decimal, Expected, FieldPath, JsonFields, JsonObject, check_json_nesting, json_text};
+use record_identity::ignores_quotes;
 use serde::Deserialize;
 
 /// With this before a key, the host finds the row of any equal key.
@@ -192,17 +193,40 @@ impl Enrich {
             self.forms.update(&self.table)?;
         }
         let mut value = field.map_or_else(|| self.get_own_key(key), |field| self.get_field(field))?;
-        let is_json = field.is_none() && matches!(key, [b'[' | b'{' | b'"', ..]);
+        let decimal = str::from_utf8(key).ok().filter(|_| field.is_none() && value.is_none());
+        let decimal = decimal.filter(|key| key.contains('.') && Decimal::parse(key).is_some());
+        let is_json = decimal.is_some() || (field.is_none() && matches!(key, [b'[' | b'{' | b'"', ..]));
         if value.is_none() && (field.is_some() || !key.is_empty()) && self.has_equal_keys(is_json)? {
-            // In an object, a value keeps its type. A whole key like `1.10` has none.
-            let typed = field.map(|field| format!(r#"{{"schema":null,"payload":{}}}"#, field.json));
-            value = self.table.get([EQUAL, typed.as_ref().map_or(key, String::as_bytes)].concat())?;
+            value = match field {
+                Some(field) => self.get_typed(field.json)?,
+                None => self.table.get([EQUAL, key].concat())?,
+            };
+            if let Some(key) = decimal.filter(|_| value.is_none() && ignores_quotes()) {
+                self.check_padded(key)?;
+            }
         }
         if self.has_objects == Some(true) {
             let has_form = field.is_some() && !self.forms.known.is_empty();
             self.fitting_key.note(has_form || value.is_some() || key.starts_with(b"{"));
         }
         Ok(value)
+    }
+
+    /// Returns the row of any key that equals a value. In an object, that keeps its type. A whole key like `1.10` has none.
+    fn get_typed(&self, json: &str) -> Result<Option<Bytes>> {
+        self.table.get([EQUAL, br#"{"schema":null,"payload":"#, json.as_bytes(), b"}"].concat())
+    }
+
+    /// Rejects a record whose key would find a row if it were a number, but finds none as a text.
+    fn check_padded(&self, key: &str) -> Result<()> {
+        if self.get_typed(key)?.is_none() {
+            return Ok(());
+        }
+        Err(Error::reject(format!(
+            "table {:?} has the key {key} only with other zeros at its end, and a key does not tell if it is a number or a \
+             text: name its field in the `by` of the plugin's `config`",
+            self.config.table
+        )))
     }
 
     /// True if the host can find a row by another key than its own. It never can under the legacy rules. A key that `is_json`
