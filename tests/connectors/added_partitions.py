@@ -61,7 +61,10 @@ def grow(node: Node, file: Row, topic: str, partitions: int) -> None:
     """Apache Kafka stores no ends, so workers must add the partitions themselves."""
     file["topics"][topic]["partitions"] = partitions
     if isinstance(node, Workers):
-        Node.apply(node, file)
+        # Workers watch their own file, and would each apply a change of it at the same time.
+        node.file = str(node.directory / f"grown-{topic}-{partitions}.yaml")
+        Path(node.file).write_text(json.dumps(file))
+        node.run("apply", "--update-topics", node.file)
     else:
         done = node.attempt("topic", "alter", topic, "--partitions", str(partitions))
         equal((0, ""), (done.returncode, done.stderr))
