@@ -306,7 +306,10 @@ def test_a_stage_with_another_input_stops_before_it_moves_a_result_of_an_unknown
     file: Row = {"pipeline": "other", "topics": {"other.a": table, "other.b": table, "other.out": table}}
     for group, topic in enumerate(("other.a", "other.b")):
         file["stages"] = {"s": {"from": topic, "to": "other.out"}}
-        node.run("apply", node.write(file), "--force")
+        if group:
+            node.run("apply", node.write(file), "--force")
+        else:
+            node.apply(file)
         send(node, topic, range(30), own, group)
         expect(node, "other.out", {str(key): {"g": group} for key in range(30)})
     send(node, "other.b", [7], beside(own), 2)
@@ -321,8 +324,12 @@ def test_a_table_keeps_its_partitions_when_a_deleted_stage_gets_a_successor(node
         name = f"heir{group}"
         stages = {"s": {"from": f"{name}.in", "to": "heir.out"}}
         file = {"pipeline": name, "topics": {f"{name}.in": table, "heir.out": table}, "stages": stages}
-        node.run("apply", node.write(file), "--force")
+        node.apply(file)
         send(node, f"{name}.in", range(30), place, group)
+        if group and isinstance(node, Workers):
+            # They don't know the first pipeline.
+            expect_reason(node, "a key would get a second row")
+            break
         expect(node, "heir.out", {str(key): {"g": group} for key in range(30)})
         node.run("pipeline", "delete", name)
     equal({1}, set(places(node, "heir.out").values()))

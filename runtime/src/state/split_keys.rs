@@ -25,6 +25,7 @@ use super::table::StageTable;
 use super::topic_keys::{Detail, KEYS_MAX, Place, TopicKeys, all_offsets};
 use crate::batch::InputBatch;
 use crate::growth::CopiedRows;
+use crate::partitioner::Partitioner;
 use crate::time::Flows;
 
 const REMEDY_FOR_ROWS: &str = "write the rows to a new topic with one partitioner, and read that in a new stage or with an \
@@ -260,6 +261,12 @@ impl SplitKeys {
         results: &[(Vec<u8>, i32)],
     ) -> Result<(), StateError> {
         let mut keys = self.keys_of((table, Role::Output), CopiedRows::All, all_offsets(partitions)).await;
+        keys.read_all(&*self.backend.changelogs, Detail::Partitioners).await?;
+        let explains_all =
+            |each: &Partitioner| results.iter().all(|(key, at)| each.partition(key, partitions) == *at);
+        if keys.partitioners().iter().any(explains_all) {
+            return Ok(());
+        }
         keys.read_all(&*self.backend.changelogs, Detail::Places).await?;
         for (key, partition) in results {
             let rows = || keys.places_of(key).filter(|old| keys.is_row(old));
@@ -300,7 +307,7 @@ impl SplitKeys {
     fn at_limit(&self, keys: &TopicKeys, topic: &str, remedy: &str) -> Result<(), StateError> {
         let cause = match keys.partitioners() {
             [] => "no known partitioner has placed them",
-            _ => "equal keys are written in several ways",
+            _ => "equal keys are written or placed in several ways",
         };
         let problem = || {
             format!(

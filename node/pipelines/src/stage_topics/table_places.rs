@@ -76,7 +76,15 @@ pub(crate) async fn needed_partitioners<'a>(
     let before = |table: &str| former_placers(&snapshot, applied.as_ref(), &history, table);
     for stage in spec.stages.iter().filter(|stage| stage.runner.is_none()) {
         let outputs = stage.to.iter().map(|(topic, _)| topic.as_str());
-        let tables = Vec::from_iter(outputs.filter(|topic| may_move(&snapshot, spec, topic, before)));
+        let open = Vec::from_iter(outputs.filter(|topic| is_open(&snapshot, spec, topic)));
+        let mut tables = Vec::new();
+        for topic in open {
+            match before(topic) {
+                Some(old) if old != placers_in(&snapshot, spec, topic) => tables.push(topic),
+                None if is_inherited(node, applied.as_ref(), topic).await => needed.push((topic, None)),
+                _ => {}
+            }
+        }
         if tables.is_empty() {
             continue;
         }
@@ -109,18 +117,23 @@ pub(crate) async fn needed_partitioners<'a>(
     Ok(needed)
 }
 
-/// True for a table with several partitions that a new version writes in another way than its last writer.
-fn may_move(
-    snapshot: &Snapshot,
-    new: &PipelineSpec,
-    topic: &str,
-    before: impl Fn(&str) -> Option<BTreeSet<Placer>>,
-) -> bool {
+/// True for a table with several partitions whose partitioner is not stored.
+fn is_open(snapshot: &Snapshot, spec: &PipelineSpec, topic: &str) -> bool {
     !topic.starts_with(REPARTITION_PREFIX)
         && snapshot.partition_count(topic) > Some(1)
-        && is_table(new, topic)
+        && is_table(spec, topic)
         && stored_for(snapshot, topic).is_none_or(|stored| stored.partitioner.is_none())
-        && before(topic).is_some_and(|old| old != placers_in(snapshot, new, topic))
+}
+
+/// True if workers begin to write a table that has keys. They don't know the deleted pipelines of other workers.
+async fn is_inherited(node: &Dependencies, applied: Option<&PipelineSpec>, table: &str) -> bool {
+    if !node.connector.is_external() || applied.is_some_and(|spec| writers(spec, table).next().is_some()) {
+        return false;
+    }
+    let all = partitions_of(&node.snapshot(), [table]);
+    // A new pipeline has never needed the right to read its outputs.
+    let found = retry(RETRY_TIME_MAX, || node.flows.recent_partitioners(&all)).await;
+    found.is_ok_and(|(_, has_keys)| has_keys)
 }
 
 fn is_table(spec: &PipelineSpec, topic: &str) -> bool {
