@@ -260,7 +260,11 @@ impl SplitKeys {
         (table, partitions): (&Arc<str>, i32),
         results: &[(Vec<u8>, i32)],
     ) -> Result<(), StateError> {
-        let mut keys = self.keys_of((table, Role::Output), CopiedRows::All, all_offsets(partitions)).await;
+        // The table's readers follow the keys that have moved when it has got more partitions.
+        let cuts = self.offsets.as_ref().and_then(|(flows, _)| flows.usual_cuts(table)).unwrap_or_default();
+        let growth = cuts.0.iter().rfind(|cut| !cut.is_settled);
+        let ranges = (0..partitions).map(|at| growth.map_or(0, |cut| cut.end_of(at))..i64::MAX).collect();
+        let mut keys = self.keys_of((table, Role::Output), CopiedRows::All, ranges).await;
         keys.read_all(&*self.backend.changelogs, Detail::Partitioners).await?;
         let explains_all =
             |each: &Partitioner| results.iter().all(|(key, at)| each.partition(key, partitions) == *at);

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use millstream_api::graph::NodeKind;
 use millstream_client::{ClientError, retry};
+use millstream_runtime::batch::Position;
 use millstream_runtime::partitioner::Partitioner;
 use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
 use millstream_runtime::stage::{PortError, REPARTITION_PREFIX, StageSpec};
@@ -74,27 +75,23 @@ pub(crate) async fn needed_partitioners<'a>(
     }
     let (applied, history) = (find_spec(&snapshot, &spec.name), History::of_all(&snapshot));
     let before = |table: &str| former_placers(&snapshot, applied.as_ref(), &history, table);
-    for stage in spec.stages.iter().filter(|stage| stage.runner.is_none()) {
+    for stage in stages(spec) {
         let outputs = stage.to.iter().map(|(topic, _)| topic.as_str());
         let open = Vec::from_iter(outputs.filter(|topic| is_open(&snapshot, spec, topic)));
         let mut tables = Vec::new();
         for topic in open {
             match before(topic) {
                 Some(old) if old != placers_in(&snapshot, spec, topic) => tables.push(topic),
-                None if is_inherited(node, applied.as_ref(), topic).await => needed.push((topic, None)),
+                None if is_inherited(node, applied.as_ref(), (stage, topic)).await? => {
+                    needed.push((topic, None))
+                }
                 _ => {}
             }
         }
         if tables.is_empty() {
             continue;
         }
-        let failed = |error: ClientError| {
-            let (tables, error) = (tables.join(" and "), error.to_port_error());
-            let error = PortError::Unavailable(format!(
-                "can't read {tables} to find the partitions of its keys: {error}"
-            ));
-            PipelineError::State { stage: stage.name.clone(), error }
-        };
+        let failed = |error: ClientError| unreadable(stage, &tables, &error);
         let all = partitions_of(&snapshot, &tables);
         let found = retry(RETRY_TIME_MAX, || node.flows.recent_partitioners(&all)).await;
         let (partitioners, has_keys) = found.map_err(failed)?;
@@ -126,14 +123,28 @@ fn is_open(snapshot: &Snapshot, spec: &PipelineSpec, topic: &str) -> bool {
 }
 
 /// True if workers begin to write a table that has keys. They don't know the deleted pipelines of other workers.
-async fn is_inherited(node: &Dependencies, applied: Option<&PipelineSpec>, table: &str) -> bool {
+async fn is_inherited(
+    node: &Dependencies,
+    applied: Option<&PipelineSpec>,
+    (stage, table): (&StageDefinition, &str),
+) -> Result<bool, PipelineError> {
     if !node.connector.is_external() || applied.is_some_and(|spec| writers(spec, table).next().is_some()) {
-        return false;
+        return Ok(false);
     }
     let all = partitions_of(&node.snapshot(), [table]);
-    // A new pipeline has never needed the right to read its outputs.
-    let found = retry(RETRY_TIME_MAX, || node.flows.recent_partitioners(&all)).await;
-    found.is_ok_and(|(_, has_keys)| has_keys)
+    match retry(RETRY_TIME_MAX, || node.flows.recent_partitioners(&all)).await {
+        Ok((_, has_keys)) => Ok(has_keys),
+        Err(error) if error.is_retriable() => Err(unreadable(stage, &[table], &error)),
+        // A new pipeline has never needed the right to read its outputs.
+        Err(_) => Ok(false),
+    }
+}
+
+fn unreadable(stage: &StageDefinition, tables: &[&str], error: &ClientError) -> PipelineError {
+    let (tables, error) = (tables.join(" and "), error.to_port_error());
+    let error =
+        PortError::Unavailable(format!("can't read {tables} to find the partitions of its keys: {error}"));
+    PipelineError::State { stage: stage.name.clone(), error }
 }
 
 fn is_table(spec: &PipelineSpec, topic: &str) -> bool {
@@ -152,7 +163,8 @@ fn former_placers(
     }
     let writes =
         |part: &Part, topic: &str| part.kind == NodeKind::Stage && part.to.iter().any(|to| to == topic);
-    let pipeline = &history.parts.iter().find(|part| writes(part, table))?.pipeline;
+    let former = history.parts.iter().filter(|part| writes(part, table));
+    let pipeline = &former.max_by_key(|part| part.ending.as_ref().map(|ending| ending.time_ms))?.pipeline;
     let remaining = find_spec(snapshot, pipeline).map(|spec| Part::all_of(&spec)).unwrap_or_default();
     // Only the last version of each part counts.
     let mut names = BTreeSet::new();
@@ -201,9 +213,14 @@ fn placers(
     found
 }
 
+/// Leaves out views and ingests, which name their source in `to`.
+fn stages(spec: &PipelineSpec) -> impl Iterator<Item = &StageDefinition> {
+    spec.stages.iter().filter(|stage| stage.runner.is_none() && stage.position == Position::Stream)
+}
+
 fn writers<'a>(spec: &'a PipelineSpec, topic: &str) -> impl Iterator<Item = &'a StageDefinition> {
     let writes = move |stage: &&StageDefinition| stage.to.iter().any(|(to, _)| to == topic);
-    spec.stages.iter().filter(|stage| stage.runner.is_none()).filter(writes)
+    stages(spec).filter(writes)
 }
 
 /// Lets a stage place its outputs by the partitioner of its table, or check their places if that is not known.

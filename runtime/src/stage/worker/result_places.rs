@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use millstream_description::CHANGE_HEADER;
 use millstream_port::StateError;
 
 use super::processor::{BatchProcessor, Halt};
@@ -9,6 +10,7 @@ use crate::batch::InputBatch;
 use crate::stage::order_checks::outlasting;
 use crate::stage::output::assemble::{Placing, parsed};
 use crate::stage::status::StageFailure;
+use crate::state::is_truncate;
 
 impl BatchProcessor {
     pub(super) async fn check_results(&mut self, input: &InputBatch, placing: Placing) -> Result<(), Halt> {
@@ -42,14 +44,16 @@ impl BatchProcessor {
         Ok(())
     }
 
-    /// Returns the key and the partition of each row that a batch gives to an output.
+    /// Returns the key and the partition of each row and tombstone that a batch gives to an output, up to a TRUNCATE.
     fn rows_for(&self, output: usize, input: &InputBatch, placing: Placing) -> Vec<(Vec<u8>, i32)> {
         let mut rows = Vec::new();
-        for record in self.chains.of(input.partition).output(input).records() {
-            if let (Some(key), Some(_), _) = parsed(record.body).fields()
-                && usize::from(record.topic) == output
-            {
+        let outputs = self.chains.of(input.partition).output(input);
+        for record in outputs.records().filter(|record| usize::from(record.topic) == output) {
+            let (key, value, headers) = parsed(record.body).fields();
+            if let Some(key) = key {
                 rows.push((key.to_vec(), self.unit.assembler.place(input, placing, &record).1));
+            } else if is_truncate(headers.last_of(CHANGE_HEADER.as_bytes()).and_then(|of| of.value), value) {
+                break;
             }
         }
         rows
