@@ -109,7 +109,7 @@ build_libraries() {
 
 build_plugins() {
     # Once their libraries are cached, the plugins are done sooner beside our other crates, in the next job.
-    compgen -G "$CARGO_TARGET_DIR/guests/wasm32-wasip2/guest-dev/deps/*.rlib" >/dev/null ||
+    compgen -G "$CARGO_TARGET_DIR/guests/wasm32-wasip2/guest-dev/build/*/*/out/*.rlib" >/dev/null ||
         .ci/cargo-part plugins build --workspace --locked --test cluster
 }
 

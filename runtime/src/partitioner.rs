@@ -51,13 +51,12 @@ fn murmur2(data: &[u8]) -> i32 {
     // The length of a key fits an i32, and Kafka's hash uses only the low bits.
     #[expect(clippy::cast_possible_truncation, reason = "the hash is defined over the low 32 bits")]
     let mut hash = SEED ^ data.len() as u32;
-    let mut words = data.chunks_exact(4);
-    for word in &mut words {
-        let mut k = u32::from_le_bytes([word[0], word[1], word[2], word[3]]).wrapping_mul(M);
+    let (words, rest) = data.as_chunks::<4>();
+    for word in words {
+        let mut k = u32::from_le_bytes(*word).wrapping_mul(M);
         k ^= k >> R;
         hash = hash.wrapping_mul(M) ^ k.wrapping_mul(M);
     }
-    let rest = words.remainder();
     for (at, byte) in rest.iter().enumerate().rev() {
         hash ^= u32::from(*byte) << (8 * at);
     }

@@ -193,8 +193,7 @@ impl<'a> Expansion<'a> {
                 return self.report(Severity::Error, offset, "\"variables\" is not a mapping", remedy);
             }
         };
-        for entry in entries.chunks_exact_mut(2) {
-            let [name, value] = entry else { continue };
+        for [name, value] in entries.as_chunks_mut::<2>().0 {
             if !references::is_name(&name.value)
                 || !value.is_scalar()
                 || self.declared.contains_key(&name.value)

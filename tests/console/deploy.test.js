@@ -25,8 +25,8 @@ let node;
 
 /** Returns a component that the build of the binary has made, with a custom section that makes it another one. */
 function component(name) {
-  const build = join(dirname(BINARY), 'build');
-  const folders = readdirSync(build).filter((folder) => folder.startsWith('millstream-builtin-'));
+  const build = join(dirname(BINARY), 'build', 'millstream-builtin');
+  const folders = readdirSync(build);
   const changed = (path) => statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0;
   const [newest] = folders.map((folder) => join(build, folder, 'out', name)).sort((a, b) => changed(b) - changed(a));
   return Buffer.concat([readFileSync(newest), Buffer.from([0, 2, 1, 0x78])]);

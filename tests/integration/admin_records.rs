@@ -1,5 +1,4 @@
 //! The routes for records and dead letters, compared with what librdkafka and the command line write and read.
-#![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
 use std::collections::BTreeMap;
 use std::process::Command;

@@ -1,5 +1,4 @@
 //! The routes for topics and groups, compared with what the command line finds over Kafka's protocol.
-#![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
 use std::process::Command;
 

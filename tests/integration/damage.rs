@@ -1,5 +1,4 @@
 //! A byte flips on the disk of a single broker.
-#![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;

@@ -1,5 +1,4 @@
 //! Tests librdkafka with a broker whose hooks refuse records, drop them, and answer late and in any order.
-#![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,4 @@
 //! Typical use of librdkafka, on which the Kafka clients of most languages are based.
-#![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
 use std::collections::BTreeSet;
 

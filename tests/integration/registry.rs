@@ -1,5 +1,4 @@
 //! The schema registry of a node: its listeners, its topic and its permissions. `broker/registry` tests the rules.
-#![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
 use millstream_record::BatchBuilder;
 use millstream_wire::ErrorCode;

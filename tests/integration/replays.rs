@@ -1,5 +1,4 @@
 //! Replays of dead letters by the command and by the admin listener: their targets, teams, order and lateness.
-#![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
 use std::process::Command;
 

@@ -1,6 +1,5 @@
 //! Starting and stopping a node. If it can't start, it prints the reason on one clear line. After a restart, its data
 //! is there.
-#![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
 pub(crate) mod admin_access;
 mod console;

@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "each test crate takes what it needs")]
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -12,7 +13,9 @@ use ureq::{Agent, AsSendBody};
 
 /// Returns a client that uses no proxy, trusts any certificate, and returns responses of any status.
 pub(crate) fn agent(timeout: Option<Duration>) -> Agent {
-    let tls = TlsConfig::builder().disable_verification(true).build();
+    let tls =
+        TlsConfig::builder().unversioned_rustls_crypto_provider(Arc::new(millstream_auth::crypto_provider()));
+    let tls = tls.disable_verification(true).build();
     let config = Agent::config_builder().proxy(None).tls_config(tls).http_status_as_error(false);
     config.timeout_global(timeout).build().into()
 }

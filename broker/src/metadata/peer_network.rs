@@ -147,6 +147,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetwork {
 type Answer<T, E> = Result<T, RPCError<u64, BasicNode, E>>;
 
 impl RaftPeer {
+    #[expect(clippy::result_large_err, reason = "openraft chooses the type")]
     async fn call<C: Call + 'static, E: std::error::Error>(
         &mut self,
         call: C,

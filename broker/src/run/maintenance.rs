@@ -302,7 +302,7 @@ fn compact_once(broker: &Broker, keys_bytes_max: usize, seals_early: bool) -> bo
         };
         let extra_ms = from(&lasting).map_or(broker.config.log_cleaner_tombstone_hold_ms, |_| i64::MAX);
         let held_from = from(unread).into_iter().chain(from(&lasting)).min();
-        Some(CompactionPolicy {
+        let policy = CompactionPolicy {
             min_cleanable_dirty_ratio: config.min_cleanable_dirty_ratio,
             min_compaction_lag_ms: config.min_compaction_lag_ms,
             max_compaction_lag_ms: config.max_compaction_lag_ms,
@@ -312,8 +312,9 @@ fn compact_once(broker: &Broker, keys_bytes_max: usize, seals_early: bool) -> bo
             segment_ms: config.segment_ms,
             retention_ms: Some(config.retention_ms).filter(|&ms| config.cleanup_policy.delete && ms >= 0),
             upper_bound: partition.bounds().last_stable,
-        })
-        .filter(|_| may_compact())
+        };
+        // This check must come after the bound is read.
+        may_compact().then_some(policy)
     };
     let stop = || broker.stopping.is_cancelled();
     let mut has_compacted = false;

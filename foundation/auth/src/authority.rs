@@ -244,7 +244,7 @@ pub fn fingerprint(certificate: &CertificateDer<'_>) -> [u8; 32] {
 
 /// Makes an elliptic-curve key (P-256), which all clients support.
 pub fn new_key() -> Result<Zeroizing<KeyPair>, rcgen::Error> {
-    KeyPair::generate().map(Zeroizing::new)
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map(Zeroizing::new)
 }
 
 /// Returns the key (P-256) of a secret, in PKCS #8.

@@ -347,7 +347,7 @@ mod tests {
             };
             match id {
                 SchemaId::Number(7) if fetches => Err("it is down".to_owned()),
-                id => Ok(Some(texts).filter(|_| fetches && id == SchemaId::Number(1))),
+                id => Ok((fetches && id == SchemaId::Number(1)).then_some(texts)),
             }
         }
 

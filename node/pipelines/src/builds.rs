@@ -147,7 +147,7 @@ impl Pipelines {
                 status: Build { phase: BuildPhase::Restoring, ..std::mem::take(&mut proposal.status) },
                 node: state.node.peers.own_id(),
                 basis: basis.replaces,
-                next: Some(document).filter(|_| !is_stored),
+                next: (!is_stored).then_some(document),
                 is_of_file,
                 is_held: hold,
                 is_forced: force,

@@ -63,6 +63,7 @@ fn base() -> Config {
         .wasm_custom_page_sizes(false)
         .wasm_wide_arithmetic(false)
         .wasm_relaxed_simd(false)
+        .wasm_component_model_map(false)
         .wasm_tail_call(true);
     config
 }

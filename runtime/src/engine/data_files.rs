@@ -37,9 +37,9 @@ impl<'a> Parts<'a> {
     pub(super) fn of(wasm: &'a [u8]) -> Result<Self, DataFilesError> {
         let mut parts = Self { code: wasm, files: Vec::new() };
         let Some(sections) = wasm.strip_prefix(COMPONENT_HEADER) else { return Ok(parts) };
-        let mut reader = BinaryReader::new(sections, COMPONENT_HEADER.len());
+        let mut reader = BinaryReader::new(sections, 0);
         while !reader.eof() {
-            let start = reader.original_position();
+            let start = COMPONENT_HEADER.len() + reader.current_position();
             let (name, bytes) = match next_section(&mut reader) {
                 Ok(Some(custom)) => custom,
                 _ if !parts.files.is_empty() => return Err(DataFilesError::Damaged),

@@ -32,7 +32,7 @@ impl MemoryBudget {
         let reserve = if is_starting { self.bytes_max / RESERVE_DIVISOR } else { 0 };
         let most = self.bytes_max.saturating_add(reserve);
         let taken = |now: u64| now.checked_add(bytes).filter(|&total| total <= most);
-        self.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, taken).is_ok()
+        self.bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, taken).is_ok()
     }
 
     pub(crate) fn give_back(&self, bytes: u64) {

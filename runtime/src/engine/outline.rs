@@ -42,8 +42,8 @@ pub(super) fn read(wasm: &[u8]) -> Result<Outline<'_>, OutlineError> {
         match payload.map_err(damaged)? {
             Payload::ModuleSection { .. } | Payload::ComponentSection { .. } => depth += 1,
             Payload::End(_) => depth = depth.saturating_sub(1),
-            Payload::CodeSectionEntry(body) if body.range().len() > FUNCTION_BYTES_MAX => {
-                return Err(OutlineError::FunctionTooLarge { bytes: body.range().len() });
+            Payload::CodeSectionEntry(body) if body.as_bytes().len() > FUNCTION_BYTES_MAX => {
+                return Err(OutlineError::FunctionTooLarge { bytes: body.as_bytes().len() });
             }
             Payload::ComponentImportSection(imports) if depth == 0 => {
                 for import in imports {

@@ -94,8 +94,7 @@ pub(super) fn crash(
         let backtrace = frames.iter().take(FRAMES_MAX).map(|frame| cut(frame)).collect();
         return PluginError::Trap { message: cut(&message), backtrace, has_large_output: false };
     }
-    // wasmtime does not export the type of this error.
-    let has_large_output = cause.contains("fuel allocated for hostcalls");
+    let has_large_output = matches!(error.downcast_ref::<Trap>(), Some(Trap::HostcallFuelExhausted));
     let message = match stderr_tail {
         Some(words) if is_abort => format!("{words} ({cause})"),
         Some(words) => format!("{cause} ({words})"),

@@ -81,7 +81,7 @@ impl InsertCheck {
         Self {
             input,
             logs: Arc::clone(&backend.changelogs),
-            places: Some(places).filter(|_| !has_split_keys),
+            places: (!has_split_keys).then_some(places),
             protects,
         }
     }

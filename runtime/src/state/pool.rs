@@ -38,7 +38,7 @@ impl MemoryPool {
     pub fn lease(self: &Arc<Self>, wanted: u64, least: u64) -> MemoryLease {
         let granted = |taken: u64| wanted.min(self.bytes_max.saturating_sub(taken)).max(least);
         let add = |taken| Some(taken + granted(taken));
-        let (Ok(before) | Err(before)) = self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        let (Ok(before) | Err(before)) = self.taken.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
         MemoryLease { pool: Arc::clone(self), bytes: granted(before) }
     }
 }

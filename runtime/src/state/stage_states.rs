@@ -234,7 +234,7 @@ impl StageStates {
     /// the next `standby` nodes have a copy. When it is told to stop, waits for the stage's `tasks` and closes all copies.
     pub(crate) async fn keep(self: Arc<Self>, standby: u32, tasks: TaskTracker, stop: CancellationToken) {
         let saving = async {
-            for tick in 1_u64.. {
+            for tick in 1_u64..=u64::MAX {
                 tokio::time::sleep(on_beat(TICK)).await;
                 self.save_due(tick.is_multiple_of(UNCHANGED_TICKS)).await;
                 self.copies.close_unused().await;
@@ -392,7 +392,7 @@ impl StageStates {
     }
 
     async fn read_ends(&self) {
-        for tick in 1.. {
+        for tick in 1..=u64::MAX {
             tokio::time::sleep(on_beat(TICK)).await;
             let bytes_min = if tick % END_TICKS == 0 { 1 } else { END_BYTES };
             for partition in self.numbers() {

@@ -45,7 +45,7 @@ impl OriginClock {
     /// those of a file or a backlog say nothing about the time of the next ones.
     pub(crate) fn live_offset(&self) -> Option<i64> {
         let is_live = self.stale_ms.is_none_or(|stale_ms| self.moved_ms.saturating_sub(stale_ms) > FRESH_MS);
-        Some(self.time?.saturating_sub(self.moved_ms)).filter(|_| is_live)
+        is_live.then_some(self.time?.saturating_sub(self.moved_ms))
     }
 
     /// Notes the times of records, which are read at `now_ms`.

@@ -184,7 +184,7 @@ impl Tracker {
             }
             (Clocks::Idle(time), _) => match self.clocks(1, &own, readings, idle, now) {
                 Clocks::Slowest(place, own) => {
-                    (time.max(own), Some(place).filter(|_| own > time || time.is_none()))
+                    (time.max(own), (own > time || time.is_none()).then_some(place))
                 }
                 Clocks::Idle(own) => (time.max(own), None),
             },

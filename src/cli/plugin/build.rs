@@ -120,14 +120,14 @@ fn component(project: &Project) -> Result<Vec<u8>, Failure> {
         let mut resolve = Resolve::default();
         let (package, _) = resolve.push_dir(&contract).map_err(unfit)?;
         let world = resolve.select_world(&[package], Some(world)).map_err(unfit)?;
-        embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8).map_err(unfit)?;
+        embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8, false).map_err(unfit)?;
     }
     if !has_component_metadata(&module) {
         return Ok(module);
     }
     let adapter = (WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME, WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER);
-    let encoder = ComponentEncoder::default().validate(true).module(&module).map_err(unfit)?;
-    let mut encoder = encoder.adapter(adapter.0, adapter.1).map_err(unfit)?;
+    let mut encoder = ComponentEncoder::default();
+    encoder.validate(true).module(&module).map_err(unfit)?.adapter(adapter.0, adapter.1).map_err(unfit)?;
     let mut component = encoder.encode().map_err(unfit)?;
     data_files::copy(&module, &mut component);
     Ok(component)

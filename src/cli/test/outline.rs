@@ -55,7 +55,7 @@ impl Node {
     fn closed(mut self, text: &str, at: usize) -> Self {
         if !self.is_list {
             // The parser places a missing value anywhere near its key. Here it comes right after the colon.
-            for pair in self.children.chunks_exact_mut(2) {
+            for pair in self.children.as_chunks_mut::<2>().0 {
                 if text
                     .get(pair[1].bytes.clone())
                     .is_none_or(|written| ["", ":", ",", "}"].contains(&written))
@@ -77,7 +77,7 @@ impl Node {
 
     /// Returns a key of a mapping, and its value.
     pub(super) fn entry(&self, name: &str) -> Option<(&Self, &Self)> {
-        let mut pairs = self.children.chunks_exact(2).filter(|_| !self.is_list);
+        let mut pairs = self.children.as_chunks::<2>().0.iter().filter(|_| !self.is_list);
         pairs.find(|pair| pair[0].text == name).map(|pair| (&pair[0], &pair[1]))
     }
 

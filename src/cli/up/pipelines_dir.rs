@@ -114,7 +114,7 @@ struct Follower<'a> {
 
 /// Keeps the directory applied. Never returns.
 pub(super) async fn follow(node: &Parts, args: &PipelinesDirArgs) -> Infallible {
-    let Some(dir) = &args.pipelines else { return std::future::pending().await };
+    let Some(dir) = &args.pipelines else { std::future::pending().await };
     let (applied, builds, failed_builds, refused, plugin_files) = Default::default();
     let mut follower = Follower { node, args, applied, builds, failed_builds, refused, plugin_files };
     let (mut seen, mut handled, mut wait, mut retry_at) = (None, None, RETRY_WAIT_MIN, Instant::now());

@@ -1,5 +1,4 @@
 //! The routes that an editor uses: the applied file, its version, uploads without a hash, and trials of a stage.
-#![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
 use super::*;
 use crate::http_client;

@@ -1,5 +1,4 @@
 //! Pipelines on topics with schemas. The tests write and read Avro by hand.
-#![expect(clippy::unwrap_used, reason = "a test may panic, also outside its #[test] function")]
 
 use std::net::TcpStream;
 

@@ -15,10 +15,10 @@ fn component(world: &str, module: &str) -> Vec<u8> {
     let (package, _) = resolve.push_path(wit).expect("the contract parses");
     let world = resolve.select_world(&[package], Some(world)).expect("the world exists");
     let mut core = wat::parse_str(module).unwrap_or_else(|error| panic!("{error}\n{module}"));
-    embed_component_metadata(&mut core, &resolve, world, StringEncoding::UTF8)
+    embed_component_metadata(&mut core, &resolve, world, StringEncoding::UTF8, false)
         .expect("metadata fits the module");
-    let encoder = ComponentEncoder::default();
-    let mut encoder = encoder.validate(true).module(&core).expect("the module fits the world");
+    let mut encoder = ComponentEncoder::default();
+    encoder.validate(true).module(&core).expect("the module fits the world");
     encoder.encode().expect("the component is valid")
 }
 

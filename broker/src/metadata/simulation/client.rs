@@ -31,7 +31,7 @@ impl Write {
         }
         let name = format!("shared-{}", random.below(SHARED));
         let found = image.document(KIND, &name).map_or(0, |document| document.version);
-        Self { name, value, expected_version: Some(found).filter(|_| random.chance(80)), is_shared: true }
+        Self { name, value, expected_version: random.chance(80).then_some(found), is_shared: true }
     }
 }
 

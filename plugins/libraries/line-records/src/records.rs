@@ -166,7 +166,7 @@ impl Records {
         }
         let is_declared = self.options.header == Some(true);
         if is_declared && number <= self.header_line {
-            self.header = Some(Header::new(line.text)).filter(|_| number == self.header_line);
+            self.header = (number == self.header_line).then_some(Header::new(line.text));
             return Ok(None);
         }
         if number > self.header_line

@@ -121,7 +121,7 @@ impl Encoder {
         let is_required = part == Part::Value || is_on.is_some() || has_options;
         let subject = Subject::new(part, subject);
         let encoder = Self { part, is_required, subject, version, message, path: None, bytes: Vec::new() };
-        Ok(Some(encoder).filter(|_| is_on != Some(false)))
+        Ok((is_on != Some(false)).then_some(encoder))
     }
 
     /// Returns true if `self.bytes` replace the input.

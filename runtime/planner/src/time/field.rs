@@ -39,8 +39,10 @@ impl TimeField {
         let field =
             Self { path: path.to_owned(), field, format: format.map(str::to_owned), zone: zone.transpose()? };
         if let Some(format) = format.filter(|format| UNITS.iter().all(|(unit, _)| unit != format)) {
-            let written =
-                strtime::format(format, &Timestamp::constant(1_700_000_000, 0).to_zoned(TimeZone::UTC));
+            let written = strtime::format(
+                format,
+                &Timestamp::constant(1_700_000_000, 0).to_zoned_datetime(TimeZone::UTC),
+            );
             if let Err(error) = written.and_then(|text| field.with_format(format, &text)) {
                 let remedy = format!(
                     "use strftime's, like \"{EXAMPLE}\", or seconds, milliseconds, microseconds or nanoseconds"
@@ -119,7 +121,7 @@ impl TimeField {
         let parsed = BrokenDownTime::parse(format, text)?;
         let time = match parsed.to_timestamp() {
             Ok(time) => time,
-            Err(_) if parsed.iana_time_zone().is_some() => parsed.to_zoned()?.timestamp(),
+            Err(_) if parsed.iana_time_zone().is_some() => parsed.to_zoned_datetime()?.timestamp(),
             Err(_) => self.zone.as_ref().unwrap_or(&TimeZone::UTC).to_timestamp(parsed.to_datetime()?)?,
         };
         Ok(milliseconds(time))

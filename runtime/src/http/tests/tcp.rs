@@ -1,7 +1,7 @@
 //! Tests of TCP connections.
 
 use millstream_base::testing::patience;
-use sha2::{Digest as _, Sha256};
+use sha2::{Digest as _, Sha384};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
@@ -34,7 +34,7 @@ async fn tls_needs_a_trusted_certificate_and_gives_its_hash() {
     connection.write(request, patience()).await.unwrap();
     assert_eq!(connection.read(4, patience()).await.unwrap(), b"HTTP");
     let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
-    assert_eq!(connection.channel_binding(), Some(Sha256::digest(certificate.as_ref()).to_vec()));
+    assert_eq!(connection.channel_binding(), Some(Sha384::digest(certificate.as_ref()).to_vec()));
 }
 
 #[tokio::test]

@@ -156,7 +156,9 @@ fn fd_write(mut caller: Caller<'_, State>, file: i32, at: u32, count: u32, writt
     let length = count.min(BUFFERS_MAX) * BUFFER_BYTES;
     let (buffers, _) = memory.get(Buffer { at, length })?.as_chunks::<4>();
     let buffers = buffers
-        .chunks_exact(2)
+        .as_chunks::<2>()
+        .0
+        .iter()
         .map(|pair| Buffer { at: u32::from_le_bytes(pair[0]), length: u32::from_le_bytes(pair[1]) });
     let mut taken = 0;
     if let Some(Buffer { at, length }) = buffers.into_iter().find(|buffer| buffer.length > 0) {

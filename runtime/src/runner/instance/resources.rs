@@ -1,21 +1,20 @@
 //! `wasi:http/types` for sources and sinks. It limits the memory that an instance's requests, responses, headers and
 //! bodies take in the host. WASI itself limits headers, paths and schemes, but not methods and authorities.
 
+use http::uri::Authority;
 use wasmtime::component::{Linker, Resource};
 use wasmtime::{Result, StoreContextMut, bail};
-use wasmtime_wasi_http::p2::bindings::http::outgoing_handler;
 use wasmtime_wasi_http::p2::bindings::http::types::{
-    ErrorCode, HeaderError, Host as _, HostFields, HostOutgoingRequest as _, Method,
+    HeaderError, Host as _, HostFields, HostOutgoingRequest as _, Method,
 };
 use wasmtime_wasi_http::p2::body::{HostFutureTrailers, HostIncomingBody, HostOutgoingBody};
 use wasmtime_wasi_http::p2::types::{HostFutureIncomingResponse, HostIncomingResponse, HostOutgoingRequest};
-use wasmtime_wasi_http::{FieldMap, RequestOptions, WasiHttpView as _};
+use wasmtime_wasi_http::{FieldMap, WasiHttpView as _};
 
 use crate::plugin::StoreData;
 
 /// The interface whose functions are replaced. The version must be the one that `wasmtime-wasi-http` links.
 const TYPES: &str = "wasi:http/types@0.2.12";
-const HANDLER: &str = "wasi:http/outgoing-handler@0.2.12";
 
 /// Requests, responses, headers and bodies that an instance may hold. The largest is a request of 164 KiB: headers and
 /// path of 64 KiB each, an authority, and two chunks of a body. All of them together stay below 48 MiB.
@@ -45,29 +44,8 @@ pub(super) fn link(linker: &mut Linker<StoreData>) -> Result<()> {
     )?;
     types.func_wrap("[method]outgoing-request.set-method", set_method)?;
     types.func_wrap("[method]outgoing-request.set-authority", set_authority)?;
-    linker.instance(HANDLER)?.func_wrap("handle", handle)?;
     linker.allow_shadowing(false);
     Ok(())
-}
-
-type Handled = std::result::Result<Resource<HostFutureIncomingResponse>, ErrorCode>;
-
-/// Sends a request, and frees its options. `wasmtime-wasi-http` takes them from the plugin, but leaves them in the table,
-/// which would be full after a thousand requests.
-fn handle(
-    mut context: Context<'_>,
-    (request, options): (Resource<HostOutgoingRequest>, Option<Resource<RequestOptions>>),
-) -> Result<(Handled,)> {
-    let mut http = context.data_mut().http();
-    let borrowed = options.as_ref().map(|options| Resource::new_borrow(options.rep()));
-    let handled = match outgoing_handler::Host::handle(&mut http, request, borrowed) {
-        Ok(response) => Ok(response),
-        Err(error) => Err(http.convert_error_code(error)?),
-    };
-    if let Some(options) = options {
-        http.table.delete(options)?;
-    }
-    Ok((handled,))
 }
 
 type FromList = std::result::Result<Resource<FieldMap>, HeaderError>;
@@ -97,17 +75,20 @@ fn set_authority(
     mut context: Context<'_>,
     (request, authority): (Resource<HostOutgoingRequest>, Option<String>),
 ) -> Result<(Set,)> {
-    if authority.as_ref().is_some_and(|authority| authority.len() > AUTHORITY_BYTES_MAX) {
+    let is_valid = |text: &String| text.len() <= AUTHORITY_BYTES_MAX && text.parse::<Authority>().is_ok();
+    if !authority.as_ref().is_none_or(is_valid) {
         return Ok((Err(()),));
     }
-    Ok((context.data_mut().http().set_authority(request, authority)?,))
+    // The library would refuse a login or an invalid port here. Plugins expect that error when they send the request.
+    context.data_mut().table().get_mut(&request)?.authority = authority;
+    Ok((Ok(()),))
 }
 
 impl StoreData {
     /// Returns an error if the instance holds too many resources. It is enough to check this when headers are created:
     /// a request needs headers, and a response needs a request.
     fn ensure_room(&mut self) -> Result<()> {
-        let held = self.table().iter_mut().filter(|resource| {
+        let held = self.table().iter().map(|(_, entry)| entry.entry()).filter(|resource| {
             resource.is::<FieldMap>()
                 || resource.is::<HostOutgoingRequest>()
                 || resource.is::<HostOutgoingBody>()

@@ -19,12 +19,12 @@ impl Marks {
             metadata.rsplit_once(MARK).and_then(|(_, rest)| rest.split(' ').next()).unwrap_or_default();
         let numbers: Vec<u32> = text.split(',').map_while(|number| number.parse().ok()).collect();
         let mut end = committed;
-        let range = |pair: &[u32]| {
+        let range = |pair: &[u32; 2]| {
             let start = end.saturating_add(pair[0].into());
             end = start.saturating_add(pair[1].into());
             start..end
         };
-        Self(numbers.chunks_exact(2).map(range).collect())
+        Self(numbers.as_chunks::<2>().0.iter().map(range).collect())
     }
 
     /// Returns the end of the metadata.

@@ -118,7 +118,7 @@ impl StageShared {
 
     /// Follows the event time of a stage with state.
     pub(crate) async fn follow_event_time(self: Arc<Self>) -> Infallible {
-        let Some(event_time) = &self.event_time else { return std::future::pending().await };
+        let Some(event_time) = &self.event_time else { std::future::pending().await };
         let (mut tracker, mut logged) = (Tracker::default(), (self.metrics.records_late.get(), None));
         let mut needed_at = self.clock.monotonic();
         loop {

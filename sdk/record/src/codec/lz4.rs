@@ -43,6 +43,8 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     let info = FrameInfo::new().block_size(BlockSize::Max64KB).block_mode(BlockMode::Independent);
     let mut encoder = FrameEncoder::with_frame_info(info, out);
     encoder.write_all(input)?;
+    // Otherwise the header of a small frame would grow by the size of its content.
+    encoder.flush()?;
     encoder.finish().map_err(io::Error::other)?;
     Ok(())
 }

@@ -122,6 +122,7 @@ fn a_wrong_size_of_snappy_data_is_an_error() {
 fn lz4(info: FrameInfo, input: &[u8]) -> Vec<u8> {
     let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
     encoder.write_all(input).unwrap();
+    encoder.flush().unwrap();
     encoder.finish().unwrap()
 }
 

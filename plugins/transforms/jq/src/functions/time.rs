@@ -69,7 +69,7 @@ fn strftime(input: &Value, format: &Value) -> Result {
         _ => return Err(Error::str("strftime/1 requires parsed datetime inputs")),
     };
     let config = Config::new().custom(PosixCustom::new()).lenient(true);
-    let time = time.to_zoned(TimeZone::UTC);
+    let time = time.to_zoned_datetime(TimeZone::UTC);
     BrokenDownTime::from(&time).to_string_with_config(&config, &**format).map(Value::from).map_err(Error::str)
 }
 
