@@ -13,7 +13,7 @@ import re
 import subprocess
 import uuid
 from dataclasses import dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -205,7 +205,7 @@ class Inventory:
         commit = run("git", "rev-parse", "HEAD").strip()
         identity = " ".join([commit, platform.machine(), *sorted(components)])
         bom = Bom(serial_number=uuid.uuid5(uuid.NAMESPACE_OID, identity))
-        bom.metadata.timestamp = datetime.fromtimestamp(int(os.environ["SOURCE_DATE_EPOCH"]), timezone.utc)
+        bom.metadata.timestamp = datetime.fromtimestamp(int(os.environ["SOURCE_DATE_EPOCH"]), UTC)
         bom.metadata.properties.add(Property(name="millstream:commit", value=commit))
         bom.metadata.component = components[self.root.key]
         bom.components.update(found for key, found in components.items() if key != self.root.key)

@@ -39,7 +39,7 @@ python_tool() {
     PATH=$dir/bin:$PATH
 }
 
-use_zig() { python_tool zig ziglang==0.17.1 cargo-zigbuild==0.24.1; }
-use_cyclonedx() { python_tool cyclonedx 'cyclonedx-python-lib[json-validation]==11.12.0'; }
+use_zig() { python_tool zig ziglang==0.17.1 cargo-zigbuild==0.25.1; }
+use_cyclonedx() { python_tool cyclonedx 'cyclonedx-python-lib[json-validation]==11.14.0'; }
 use_nfpm() { go_tool github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0; }
 use_umoci() { go_tool github.com/opencontainers/umoci/cmd/umoci@v0.6.0; }

@@ -91,7 +91,7 @@ class Brokers(contextlib.ExitStack):
         self.nodes: list[Node] = []
         self.absent: list[Node] = []
 
-    def __enter__(self) -> "Brokers":
+    def __enter__(self) -> Brokers:
         with contextlib.ExitStack() as started:
             for number in range(1, self.count + 1):
                 flags = ["--node-id", str(number), "--join", self.nodes[0].inter_broker] if self.nodes else []

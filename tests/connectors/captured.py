@@ -59,7 +59,7 @@ class Captured:
         self.sql(f"CREATE TABLE marks (id serial PRIMARY KEY); {schema}")
         self.topic: dict[str, Any] = {"partitions": 1}
 
-    def __enter__(self) -> "Captured":
+    def __enter__(self) -> Captured:
         return self
 
     def __exit__(self, *_: object) -> None:

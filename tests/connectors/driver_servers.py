@@ -37,7 +37,7 @@ class Server:
         self.client: list[str] = []
         self.process: subprocess.Popen[bytes] | None = None
 
-    def __enter__(self) -> "Server":
+    def __enter__(self) -> Server:
         try:
             self.start()
         except BaseException:
@@ -127,7 +127,7 @@ class PostgresTables(Postgres):
         self.files = files
         self.tls_port = self.port
 
-    def __enter__(self) -> "PostgresTables":
+    def __enter__(self) -> PostgresTables:
         super().__enter__()
         self.sql(f"CREATE USER plugin SUPERUSER PASSWORD '{PASSWORD}'")
         serve(self, self.files, "server")

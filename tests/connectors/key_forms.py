@@ -272,7 +272,9 @@ def test_a_lookup_by_key_finds_a_whole_number_with_a_fraction(node):
         neither = {"12": "12.0", "100": None, "2.5": None}
         for stage, expected in (("key", {"13.0": "13", "14.0": "14.0"}), ("field", {"13": "13", "14": "14"})):
             topic = f"{name}.{stage}"
-            until_equal(lambda of=topic: {key: row["t"] for key, row in rows(node, of).items()}, neither | expected, topic)
+            until_equal(
+                lambda of=topic: {key: row["t"] for key, row in rows(node, of).items()}, neither | expected, topic
+            )
         send(node, f"{name}.in", [("1.1", {"k": 1.1})])
     until_equal(lambda: rows(node, "zeros1.key").get("1.1"), {"k": 1.1, "t": None}, "edition 1 compares texts")
     expect_stop(node, "has the key 1.1 only with other zeros")

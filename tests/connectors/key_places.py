@@ -4,7 +4,6 @@ import json
 import zlib
 from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
@@ -22,7 +21,6 @@ PARTITIONS = 3
 COMPACTED = {"partitions": PARTITIONS, "config": {"cleanup.policy": "compact"}}
 COUNT = builtin("aggregate", values={"n": "count"})
 Place = Callable[[int], int]
-Key = TypeVar("Key", int, str)
 
 
 def own(key: int) -> int:
@@ -37,7 +35,9 @@ def beside(place: Place) -> Place:
     return lambda key: (place(key) + 1) % PARTITIONS
 
 
-def send(node: Node, topic: str, keys: Iterable[Key], place: Callable[[Key], int], group: int = 1) -> None:
+def send[Key: (int, str)](
+    node: Node, topic: str, keys: Iterable[Key], place: Callable[[Key], int], group: int = 1
+) -> None:
     producer = Producer({"bootstrap.servers": node.bootstrap})
     for key in keys:
         producer.produce(topic, json.dumps({"g": group}), str(key), place(key), timestamp=PAST + group)

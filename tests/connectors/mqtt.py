@@ -23,7 +23,7 @@ class Mosquitto:
     def __init__(self, *more_settings: str) -> None:
         self.more_settings = more_settings
 
-    def __enter__(self) -> "Mosquitto":
+    def __enter__(self) -> Mosquitto:
         os.environ["PATH"] += ":/usr/sbin"
         if not (shutil.which("mosquitto") and shutil.which("mosquitto_pub")):
             apt_install("mosquitto", "mosquitto-clients")

@@ -45,7 +45,7 @@ class Node:
         self.variables: dict[str, str] = {}
         self.process: Process | None = None
 
-    def __enter__(self) -> "Node":
+    def __enter__(self) -> Node:
         try:
             self.start()
         except BaseException:

@@ -65,7 +65,7 @@ class Store:
             "s3", endpoint_url=f"http://127.0.0.1:{self.port}", region_name="us-east-1", **keys
         )
 
-    def __enter__(self) -> "Store":
+    def __enter__(self) -> Store:
         def has_bucket() -> bool:
             with contextlib.suppress(Exception):
                 return bool(self.client.create_bucket(Bucket="lake"))

@@ -55,7 +55,7 @@ class Registry:
         new += ["-addext", f"subjectAltName=IP:127.0.0.1,IP:{REMOTE}", "-addext", "basicConstraints=CA:FALSE"]
         tool(*new, "-keyout", str(self.directory / "server.key"), "-out", str(self.directory / "server.pem"))
 
-    def __enter__(self) -> "Registry":
+    def __enter__(self) -> Registry:
         with (self.directory / "log").open("wb") as log:
             command = ["docker-registry", "serve", "config.yml"]
             self.process = subprocess.Popen(command, cwd=self.directory, stdout=log, stderr=log)

@@ -26,7 +26,7 @@ class PgBouncer:
             "default_pool_size": "1",
         } | settings
 
-    def __enter__(self) -> "PgBouncer":
+    def __enter__(self) -> PgBouncer:
         os.environ["PATH"] += ":/usr/sbin"
         if not shutil.which("pgbouncer"):
             apt_install("pgbouncer")

@@ -19,7 +19,7 @@ class Cluster(Node):
         super().__init__({"default.replication.factor": "3"})
         self.others = ExitStack()
 
-    def __enter__(self) -> "Cluster":
+    def __enter__(self) -> Cluster:
         with ExitStack() as started:
             started.push(super().__enter__())
             for number in ("2", "3"):
@@ -42,7 +42,7 @@ class Workers(Node):
         self.file = ""
         self.workers: list[Process] = []
 
-    def __enter__(self) -> "Workers":
+    def __enter__(self) -> Workers:
         script = Path(__file__).parents[1] / "clients/workers/kafka.sh"
         # Kafka runs until the shell's input ends.
         command = ["bash", "-c", '. "$0" >&2 && start_kafka >&2 && echo "$base" && cat', script]

@@ -111,7 +111,7 @@ class Case:
             f"grows: {self.grows}, changes the partitioner: {self.changes_partitioner}\n{json.dumps(pipeline)}"
         )
 
-    def attempt(self, action: Callable[["Case"], None]) -> None:
+    def attempt(self, action: Callable[[Case], None]) -> None:
         try:
             if not self.outcome:
                 action(self)

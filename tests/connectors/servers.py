@@ -92,7 +92,7 @@ class Postgres:
             os.chown(self.directory, nobody.pw_uid, nobody.pw_gid)
             self.owner |= {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []}
 
-    def __enter__(self) -> "Postgres":
+    def __enter__(self) -> Postgres:
         options = ["-U", "postgres", "-E", "UTF8", "--locale=C", "--auth-local=trust", "--auth-host=scram-sha-256"]
         try:
             if self.data.exists():
@@ -115,7 +115,7 @@ class Postgres:
     def version(self) -> int:
         return int((self.data / "PG_VERSION").read_text())
 
-    def copy(self, is_standby: bool = False, has_slots: bool = True) -> "Postgres":
+    def copy(self, is_standby: bool = False, has_slots: bool = True) -> Postgres:
         """Restarts the server, and returns one with a copy of its files. A standby uses the slot `standby`."""
         copy = Postgres(**self.settings)
         self.stop()

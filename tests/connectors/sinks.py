@@ -24,7 +24,7 @@ class Piped:
         self.sink: dict[str, Any] = {"on_error": {"dead_letter": f"{self.name}.bad"}}
         node.run("topic", "create", self.name, "--partitions", str(partitions))
 
-    def __enter__(self) -> "Piped":
+    def __enter__(self) -> Piped:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -39,7 +39,7 @@ class Job:
     def named(self) -> Row:
         return dict(json.loads(json.dumps(self.file).replace("$", f"{self.name}.")))
 
-    def apply(self) -> "Job":
+    def apply(self) -> Job:
         self.node.apply(self.named())
         return self
 

@@ -13,7 +13,7 @@ class Term(NamedTuple):
     text: str
     type: str
 
-    def merged(self) -> "Term":
+    def merged(self) -> Term:
         """Returns the term after an operator has chosen one of several equal values."""
         return Term(self.text, "loose" if self.type == "numeric" else self.type)
 

@@ -8,7 +8,7 @@
 
 import json
 import zlib
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from random import Random
 from typing import NamedTuple
 
@@ -102,7 +102,7 @@ class Inputs(Captured):
         self.node.apply(pipeline)
 
     def row(self, key: int, time: int | None = None) -> dict[str, str]:
-        moment = datetime.fromtimestamp((time or PAST + 500 * self.chance.randrange(40)) / 1000, timezone.utc)
+        moment = datetime.fromtimestamp((time or PAST + 500 * self.chance.randrange(40)) / 1000, UTC)
         row = {"id": str(key), "at": json.dumps(moment.isoformat())}
         for name, column in COLUMNS.items():
             roll = self.chance.random()

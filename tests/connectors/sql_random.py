@@ -125,7 +125,7 @@ class Case:
             if rows <= ROWS_MAX and (rows or attempt):
                 break
 
-    def attempt(self, action: Callable[["Case"], None], when: str) -> None:
+    def attempt(self, action: Callable[[Case], None], when: str) -> None:
         try:
             if not self.has_failed:
                 action(self)

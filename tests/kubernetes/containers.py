@@ -28,7 +28,7 @@ _numbers = itertools.count(20)
 class Machine:
     """Has both networks, their names, and a directory for files. Use it with `with`."""
 
-    def __enter__(self) -> "Machine":
+    def __enter__(self) -> Machine:
         self.directory = Path(tempfile.mkdtemp(prefix="containers-"))
         self.make_directory("names", 0o755)
         self.set_names([], "none")

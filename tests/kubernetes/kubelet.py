@@ -49,7 +49,7 @@ class Kubernetes:
         self.secrets: dict[str, Object] = {}
         self.upgrade(values)
 
-    def __enter__(self) -> "Kubernetes":
+    def __enter__(self) -> Kubernetes:
         return self
 
     def __exit__(self, failure: object, *_: object) -> None:

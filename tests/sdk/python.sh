@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
-tools=(hatchling==1.33.0 mypy==2.5.0 pytest==9.2.0 requests==2.34.2 ruff==0.17.8)
+tools=(hatchling==1.33.0 mypy==2.5.0 pytest==9.2.0 requests==2.34.2 ruff==0.17.9)
 mapfile -t -O ${#tools[@]} tools < <(grep -oE '(wasmtime|tzdata|pip)==[0-9.]+' sdk/python/millstream_build/tools.py)
 venv=${XDG_CACHE_HOME:-$HOME/.cache}/millstream-ci/python-sdk-$({ python3 -V; echo "${tools[@]}"; } | cksum | cut -d ' ' -f 1)
 if [ ! -f "$venv/installed" ]; then

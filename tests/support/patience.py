@@ -6,9 +6,7 @@ A wait fails when it has seen no progress for PATIENCE seconds. foundation/base/
 import os
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 # Long enough for a debug build on a busy machine. Only a test that fails waits that long.
 PATIENCE: float = 120 * float(os.environ.get("MILLSTREAM_TEST_PATIENCE") or 1)
@@ -16,7 +14,7 @@ PATIENCE: float = 120 * float(os.environ.get("MILLSTREAM_TEST_PATIENCE") or 1)
 WAIT_MAX: float = 5 * PATIENCE
 
 
-def until_observed(
+def until_observed[T](
     observe: Callable[[], T],
     is_done: Callable[[T], object],
     what: str,
@@ -49,7 +47,7 @@ def until_at_least(observe: Callable[[], Any], least: float, what: str) -> None:
     until_observed(observe, lambda value: value >= least, what)
 
 
-def eventually(probe: Callable[[], T | None], what: str, within: float = PATIENCE, pause_max: float = 0.5) -> T:
+def eventually[T](probe: Callable[[], T | None], what: str, within: float = PATIENCE, pause_max: float = 0.5) -> T:
     """Polls until the probe returns a true value, and returns that."""
     # The change from one false value to another is no progress.
     found = until_observed(lambda: probe() or None, bool, what, within, pause_max)

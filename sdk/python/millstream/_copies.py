@@ -20,7 +20,7 @@ _MISTAKE = (
 def snapshot(value: object) -> bytes:
     try:
         return dumps(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return b"null"
 
 

@@ -69,7 +69,7 @@ class Loop(asyncio.BaseEventLoop):
     def _write_to_self(self) -> None:
         """No other thread can wake the loop."""
 
-    def create_task(self, coro: Any, **options: Any) -> "asyncio.Task[Any]":
+    def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
         task = super().create_task(coro, **options)
         if (scope := current.get()) and scope.turn:
             scope.tasks.append(task)
@@ -141,7 +141,7 @@ async def for_each(
         await finish_first()
 
 
-async def _join(tasks: "list[asyncio.Task[Any]]") -> None:
+async def _join(tasks: list[asyncio.Task[Any]]) -> None:
     """Waits for the tasks of a record, and raises an exception of theirs that the plugin has not looked at."""
     for task in tasks:
         if not task.done():

@@ -2,12 +2,10 @@
 
 import sys
 from collections.abc import Callable
-from typing import Any, TypeVar
-
-F = TypeVar("F", bound=Callable[..., Any])
+from typing import Any
 
 
-def with_fast_path(helper: object = None) -> Callable[[F], F]:
+def with_fast_path[F: Callable[..., Any]](helper: object = None) -> Callable[[F], F]:
     """The fast path has the function's name and results, and calls it for all errors and rare cases."""
     module = sys.modules.get("_millstream")
     return lambda function: module.bind(function.__name__, (function, helper)) if module else function

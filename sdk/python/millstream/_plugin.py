@@ -4,18 +4,12 @@ import functools
 import inspect
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping
 from types import CodeType
-from typing import Any, Literal, TypeVar, get_type_hints
+from typing import Any, Literal, get_type_hints
 
 from . import _state
 from ._errors import Stop
 from ._record import Outputs, Record
 from ._types import Mismatch, convert, refuse_unknown
-
-F = TypeVar("F", bound=Callable[..., Any])
-Transform = TypeVar("Transform", bound=Callable[..., Outputs | Awaitable[Outputs] | AsyncIterable[Record]] | type)
-Runner = TypeVar("Runner", bound=Callable[..., Awaitable[None] | None] | type)
-Describe = TypeVar("Describe", bound=Callable[..., Mapping[str, object]])
-Check = TypeVar("Check", bound=Callable[..., Iterable[tuple[Literal["ok", "warning", "error"], str]]])
 
 MARK = "__millstream__"
 ROLES = ("transform", "sink", "sink_loop", "source")
@@ -28,12 +22,14 @@ _PARAMETERS = {
 }
 
 
-def _mark(function: F, role: str) -> F:
+def _mark[F: Callable[..., Any]](function: F, role: str) -> F:
     setattr(function, MARK, role)
     return function
 
 
-def transform(function: Transform) -> Transform:
+def transform[Transform: Callable[..., Outputs | Awaitable[Outputs] | AsyncIterable[Record]] | type](
+    function: Transform,
+) -> Transform:
     """Marks a function of `(record)` or `(record, config)`, which returns or yields records, or returns DROP.
 
     It may be async. In each role it may also be a class, with `__init__(self, config)` and `__call__`.
@@ -41,62 +37,62 @@ def transform(function: Transform) -> Transform:
     return _mark(function, "transform")
 
 
-def sink(function: Runner) -> Runner:
+def sink[Runner: Callable[..., Awaitable[None] | None] | type](function: Runner) -> Runner:
     """Marks a function of `(record)` or `(record, config)`. The SDK polls, and commits the finished records."""
     return _mark(function, "sink")
 
 
-def sink_loop(function: Runner) -> Runner:
+def sink_loop[Runner: Callable[..., Awaitable[None] | None] | type](function: Runner) -> Runner:
     """Marks a function of `()` or `(config)` that polls and commits by itself, with `consumer`."""
     return _mark(function, "sink_loop")
 
 
-def source(function: Runner) -> Runner:
+def source[Runner: Callable[..., Awaitable[None] | None] | type](function: Runner) -> Runner:
     """Marks a function of `()` or `(config)` that sends records with `producer`. It returns when its work is done."""
     return _mark(function, "source")
 
 
-def describe(function: Describe) -> Describe:
+def describe[Describe: Callable[..., Mapping[str, object]]](function: Describe) -> Describe:
     """Marks a function of `(config)` that returns the plugin's description for the planner."""
     return _mark(function, "describe")
 
 
-def compare(function: F) -> F:
+def compare[F: Callable[..., Any]](function: F) -> F:
     """Marks a function of `(earlier, config)` that returns a list of the effects of this version on the state."""
     return _mark(function, "compare")
 
 
-def check(function: Check) -> Check:
+def check[Check: Callable[..., Iterable[tuple[Literal["ok", "warning", "error"], str]]]](function: Check) -> Check:
     """Marks a function of `(config)` that returns levels and texts for `millstream validate --connect`."""
     return _mark(function, "check")
 
 
-def stop_warning(function: F) -> F:
+def stop_warning[F: Callable[..., Any]](function: F) -> F:
     """Marks a function of `(config)` that returns a warning for people who pause or remove the source or sink."""
     return _mark(function, "stop_warning")
 
 
-def leftovers(function: F) -> F:
+def leftovers[F: Callable[..., Any]](function: F) -> F:
     """Marks a function of `(config)` that returns a text for each thing that stays in another system after a delete."""
     return _mark(function, "leftovers")
 
 
-def clean_up(function: F) -> F:
+def clean_up[F: Callable[..., Any]](function: F) -> F:
     """Marks a function of `(config)` that removes the leftovers, and returns a list of texts about what it has done."""
     return _mark(function, "clean_up")
 
 
-def captured(function: F) -> F:
+def captured[F: Callable[..., Any]](function: F) -> F:
     """Marks a function of `(config)` that implements `captured` of copies.wit, with the raw bindings' types."""
     return _mark(function, "captured")
 
 
-def columns(function: F) -> F:
+def columns[F: Callable[..., Any]](function: F) -> F:
     """Marks a function of `(table, config)` that implements `columns` of copies.wit."""
     return _mark(function, "columns")
 
 
-def refusal(function: F) -> F:
+def refusal[F: Callable[..., Any]](function: F) -> F:
     """Marks a function of `(feeds, config)` that implements `refusal` of copies.wit."""
     return _mark(function, "refusal")
 

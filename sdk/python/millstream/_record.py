@@ -1,7 +1,7 @@
 """A record, as plugins get and return it."""
 
 from collections.abc import Iterable, Mapping
-from typing import Any, Final, Literal, NamedTuple, NoReturn, TypeVar, overload
+from typing import Any, Final, Literal, NamedTuple, NoReturn, overload
 
 from ._copies import COPIES_MAX, snapshot
 from ._errors import Reject
@@ -12,7 +12,6 @@ from ._partial import Partial, read_partial
 from ._scope import current
 from ._types import convert
 
-T = TypeVar("T")
 Data = bytes | str | None
 Headers = Mapping[str, Data] | Iterable[tuple[str, Data]]
 Clock = Literal["event", "wall"]
@@ -51,7 +50,7 @@ class Record(_Fields):
         timestamp: int | None = None,
         topic: str | None = None,
         partition: int | None = None,
-    ) -> "Record":
+    ) -> Record:
         return _EMPTY.replace(
             value=value, json=json, key=key, headers=headers, timestamp=timestamp, topic=topic, partition=partition
         )
@@ -82,7 +81,7 @@ class Record(_Fields):
     @overload
     def json(self) -> Any: ...
     @overload
-    def json(self, kind: type[T]) -> T: ...
+    def json[T](self, kind: type[T]) -> T: ...
     def json(self, kind: Any = None) -> Any:
         """Parses the value, optionally as a type like a dataclass. To write a changed result, pass it to `replace`."""
         data = self.value
@@ -114,7 +113,7 @@ class Record(_Fields):
         header = self.header("millstream.partial")
         return None if header is None else read_partial(header)
 
-    def with_header(self, name: str, value: Data) -> "Record":
+    def with_header(self, name: str, value: Data) -> Record:
         """Returns a copy in which this header replaces all others of its name."""
         return self.replace(headers=[*(header for header in self.headers if header[0] != name), (name, value)])
 
@@ -129,7 +128,7 @@ class Record(_Fields):
         timestamp: int | None = None,
         topic: str | None = None,
         partition: int | None = None,
-    ) -> "Record":
+    ) -> Record:
         """Returns a copy with these parts. `json` is a value that is written as JSON."""
         new_key, new_value, new_headers, new_timestamp, offset, new_topic, new_partition, route = self[:]
         if value is not UNSET:

@@ -18,7 +18,7 @@ _WRITE_SECONDS_MAX = 60
 _READ_BYTES_MAX = 1 << 20
 _WAIT_MS_MAX = 2**32 - 1
 
-_open: "weakref.WeakSet[Socket]" = weakref.WeakSet()
+_open: weakref.WeakSet[Socket] = weakref.WeakSet()
 # It brings makefile, and a close that waits for those files.
 _Base: Any = socket.socket
 
@@ -156,7 +156,7 @@ class Socket(_Base):  # type: ignore[misc]
         if connection is not None:
             connection.__exit__(None, None, None)
 
-    def move_to(self, other: "Socket") -> None:
+    def move_to(self, other: Socket) -> None:
         """Hands the connection over, as `wrap_socket` does."""
         other.__dict__.update(self.__dict__)
         if self._connection is not None:

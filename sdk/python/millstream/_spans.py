@@ -5,7 +5,7 @@ import functools
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta, timezone, tzinfo
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from typing import Literal
 
 from ._types import Duration, milliseconds
@@ -39,7 +39,7 @@ class Span:
         _rules(self.zone)
 
     @staticmethod
-    def of(size: Duration, every: Duration, zone: str) -> "Span":
+    def of(size: Duration, every: Duration, zone: str) -> Span:
         size_unit, size_count = _period(size)
         unit, every_count = _period(every)
         if (size_unit == "months") != (unit == "months"):
@@ -125,7 +125,7 @@ def _period(period: Duration) -> tuple[Unit, int]:
 @functools.cache
 def _rules(zone: str) -> tzinfo:
     if zone == "UTC":
-        return timezone.utc
+        return UTC
     if found := re.fullmatch(r"([+-])(\d\d):([0-5]\d)", zone):
         return timezone(int(f"{found[1]}1") * timedelta(hours=int(found[2]), minutes=int(found[3])))
     from zoneinfo import ZoneInfo  # Most plugins start faster without it.

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, overload
 
 from ._changes import ABSENT, Entry, changes, require_turn
 from ._codec import Codec, dumps
@@ -12,9 +12,6 @@ from ._json import loads
 from ._record import Data, to_bytes
 from ._scope import current
 from ._types import Duration, milliseconds
-
-T = TypeVar("T")
-D = TypeVar("D")
 
 # The format of each store, and the older ones that the plugin reads.
 _formats: dict[str, tuple[int, list[int]]] = {}
@@ -32,7 +29,7 @@ def key_bytes(key: Data) -> bytes:
     return data
 
 
-class Table(Generic[T]):
+class Table[T]:
     """A table of the stage. Its values are JSON that fits `kind`, or as they are if `kind` is bytes."""
 
     def __init__(self, name: str, kind: type[T]) -> None:
@@ -47,7 +44,7 @@ class Table(Generic[T]):
     @overload
     def get(self, key: Data) -> T | None: ...
     @overload
-    def get(self, key: Data, default: D) -> T | D: ...
+    def get[D](self, key: Data, default: D) -> T | D: ...
     def get(self, key: Data, default: Any = None) -> Any:
         """Returns a copy of the value. A key that is None rejects the record."""
         self._check()
@@ -85,7 +82,7 @@ class Table(Generic[T]):
         return data if self._kind is bytes else self._codec.read(loads(data))
 
 
-class State(Table[T]):
+class State[T](Table[T]):
     """A store of the record's partition. Declare it at the top of a module, or in the plugin's `__init__`.
 
     When `kind` changes, raise `format`, and give `older` a function that converts the bytes of each earlier format.

@@ -115,7 +115,7 @@ def convert(value: Any, kind: Any, path: str, on_unknown: OnUnknown = None) -> A
     if kind in PARSERS and (type(value) is str or kind is Decimal):
         try:
             return PARSERS[kind](str(value))
-        except (ValueError, ArithmeticError):
+        except ValueError, ArithmeticError:
             pass
     raise Mismatch(f"`{path}` must be {_NAMES[origin]}")
 

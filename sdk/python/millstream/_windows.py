@@ -9,7 +9,7 @@ A key can have very many open windows, so each has an entry of its own in the st
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from . import metrics, timers
 from ._changes import changes, require_turn
@@ -23,16 +23,13 @@ from ._state import State, key_bytes
 from ._types import Duration, Mismatch, milliseconds
 from ._window_settings import EARLIEST, Era, Settings
 
-T = TypeVar("T")
-V = TypeVar("V")
-
 # It differs from the formats of other SDKs, so that the host refuses a version that can't read the entries.
 _FORMAT = 301
 _REVIEWED_MAX = 1000
 
 
 @dataclass
-class Window(Generic[T]):
+class Window[T]:
     """A window from `start` to before `end`, in milliseconds since the Unix epoch."""
 
     start: int
@@ -40,7 +37,7 @@ class Window(Generic[T]):
     value: T
 
 
-class Windows(Generic[T]):
+class Windows[T]:
     """The open windows of each key. Make them with `tumbling`, `hopping` or `sessions`.
 
     They close when event time is `grace` past their end. A record whose windows are closed is counted in the metric
@@ -60,14 +57,14 @@ class Windows(Generic[T]):
         self._stored_settings = State(f"{name[:90]}.settings", Settings, format=_FORMAT)
 
     @staticmethod
-    def tumbling(
+    def tumbling[V](
         name: str, kind: type[V], size: Duration, *, grace: Duration = "0s", zone: str = "UTC", drop_late: bool = False
-    ) -> "Windows[V]":
+    ) -> Windows[V]:
         """Windows that follow each other. A size may also be weeks or months: "1w", "3mo"."""
         return Windows(name, kind, Span.of(size, size, zone), grace, drop_late, None)
 
     @staticmethod
-    def hopping(
+    def hopping[V](
         name: str,
         kind: type[V],
         size: Duration,
@@ -76,12 +73,12 @@ class Windows(Generic[T]):
         grace: Duration = "0s",
         zone: str = "UTC",
         drop_late: bool = False,
-    ) -> "Windows[V]":
+    ) -> Windows[V]:
         """Windows of which one begins `every` so often, so that a record belongs to several."""
         return Windows(name, kind, Span.of(size, every, zone), grace, drop_late, None)
 
     @staticmethod
-    def sessions(
+    def sessions[V](
         name: str,
         kind: type[V],
         gap: Duration,
@@ -89,7 +86,7 @@ class Windows(Generic[T]):
         *,
         grace: Duration = "0s",
         drop_late: bool = False,
-    ) -> "Windows[V]":
+    ) -> Windows[V]:
         """Windows that end after a gap without records. A record between two of them joins their values."""
         return Windows(name, kind, Span("session", milliseconds(gap), milliseconds(gap)), grace, drop_late, join)
 

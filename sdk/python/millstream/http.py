@@ -15,7 +15,7 @@ from ._json import dumps, loads
 from ._record import UNSET, Data, to_bytes
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
+    from typing import Unpack
 
 
 class StatusError(Reject):
@@ -65,7 +65,7 @@ class Response:
     def json(self) -> Any:
         return loads(self.content if self._encodings() == ["utf-8"] else self.text.encode())
 
-    def raise_for_status(self) -> "Response":
+    def raise_for_status(self) -> Response:
         if not self.ok:
             raise StatusError(f"the service has answered with the status {self.status_code}")
         return self
@@ -121,21 +121,21 @@ async def request(
     return Response(response.status, response.body, _Headers(joined))
 
 
-async def get(url: str, **options: "Unpack[Options]") -> Response:
+async def get(url: str, **options: Unpack[Options]) -> Response:
     return await request("GET", url, **options)
 
 
-async def post(url: str, **options: "Unpack[Options]") -> Response:
+async def post(url: str, **options: Unpack[Options]) -> Response:
     return await request("POST", url, **options)
 
 
-async def put(url: str, **options: "Unpack[Options]") -> Response:
+async def put(url: str, **options: Unpack[Options]) -> Response:
     return await request("PUT", url, **options)
 
 
-async def patch(url: str, **options: "Unpack[Options]") -> Response:
+async def patch(url: str, **options: Unpack[Options]) -> Response:
     return await request("PATCH", url, **options)
 
 
-async def delete(url: str, **options: "Unpack[Options]") -> Response:
+async def delete(url: str, **options: Unpack[Options]) -> Response:
     return await request("DELETE", url, **options)

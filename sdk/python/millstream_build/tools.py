@@ -10,6 +10,7 @@ import sysconfig
 from collections.abc import Callable
 from pathlib import Path
 
+# componentize-py is held at 0.25: the components of 0.26 import its own interface, which brokers refuse.
 TOOLS = ("componentize-py==0.25.1", "wasmtime==51.0.0", "tzdata==2026.6", "pip==26.3.1")
 # The CPython that componentize-py puts into a plugin.
 PLUGIN_PYTHON = "3.14.0"

@@ -25,7 +25,7 @@ def warnings(file: str, source: bytes) -> list[str]:
     try:
         tree = ast.parse(source)
         found = set(_find(tree, _imports(tree)))
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         # The plugin's Python may know syntax that this one lacks.
         lines = enumerate(source.decode(errors="replace").splitlines(), 1)
         found = {(number, text) for number, line in lines for words, text in _WORDS.items() if re.search(words, line)}

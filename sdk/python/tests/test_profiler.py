@@ -13,7 +13,7 @@ clock = [0]
 
 
 class Monitoring:
-    """Stands for sys.monitoring, which Python 3.11 lacks. It has no generators and disables nothing."""
+    """Stands for sys.monitoring. It has no generators and disables nothing."""
 
     PROFILER_ID = 2
     DISABLE = object()

@@ -68,7 +68,7 @@ def new_kafka(lab: Lab, count: int = 1, settings: str = "", format_options: Comm
             with socket.socket() as probe:
                 return probe.connect_ex(("127.0.0.1", port)) == 0
 
-        until("Kafka listens", lambda: all(map(listens, brokers, ports)))
+        until("Kafka listens", lambda: all(map(listens, brokers, ports, strict=True)))
         yield brokers
 
 

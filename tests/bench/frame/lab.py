@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 BENCH = Path(__file__).resolve().parent.parent
 ROOT = BENCH.parent.parent
@@ -16,8 +16,6 @@ CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "mill
 PATIENCE_SECONDS = 180
 PAUSE_SECONDS = 3
 WARM_BYTES = 2 << 30
-
-T = TypeVar("T")
 
 
 class Failure(Exception):
@@ -47,7 +45,7 @@ class Shared(contextlib.ExitStack):
         super().__init__()
         self.things: dict[str, Any] = {}
 
-    def get(self, name: str, make: Callable[[], contextlib.AbstractContextManager[T]]) -> T:
+    def get[T](self, name: str, make: Callable[[], contextlib.AbstractContextManager[T]]) -> T:
         if name not in self.things:
             self.things[name] = self.enter_context(make())
             self.callback(self.things.pop, name)

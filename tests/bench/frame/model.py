@@ -29,7 +29,7 @@ class Side:
     # True if it is only there for comparison, like the disk. `--peer-binary` does not run it a second time.
     is_reference: bool = False
 
-    def as_reference(self) -> "Side":
+    def as_reference(self) -> Side:
         return replace(self, is_reference=True)
 
 
@@ -68,7 +68,9 @@ class Quantity:
         if self.over:
             divisors = samples.get(self.over[0], {}).get(self.over[1], [])
             if self.or_over:
-                divisors = list(map(max, divisors, samples.get(self.or_over[0], {}).get(self.or_over[1], [])))
+                divisors = list(
+                    map(max, divisors, samples.get(self.or_over[0], {}).get(self.or_over[1], []), strict=False)
+                )
             values = [value / divisor for value, divisor in zip(values, divisors, strict=False) if divisor]
         return [100 * value for value in values] if self.over and self.unit == "%" else values
 

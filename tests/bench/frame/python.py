@@ -8,7 +8,7 @@ from pathlib import Path
 
 from frame.lab import CACHE
 
-CLIENT = "confluent-kafka==2.16.1"
+CLIENT = "confluent-kafka==2.16.2"
 YAML = "pyyaml==6.0.5"
 
 

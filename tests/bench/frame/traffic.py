@@ -99,7 +99,7 @@ class Traffic:
         self.wait("all partitions make progress", lambda: min(arrivals.sent) > now)
 
     @contextlib.contextmanager
-    def running(self) -> Iterator["Traffic"]:
+    def running(self) -> Iterator[Traffic]:
         """At the end, checks that each record was stored once, and counted once."""
         with ThreadPoolExecutor(2) as pool:
             try:

@@ -2,7 +2,7 @@
 
 import random
 import re
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -49,7 +49,7 @@ def generated_lines() -> list[str]:
         referrer = f"https://www.site.example{popular(folders)}/" if rng.random() < 0.6 else "-"
         return ".".join(str(rng.randint(1, 223)) for _ in range(4)), referrer, popular(agents)
 
-    visits, now, lines = [visit() for _ in range(4)], datetime(2026, 5, 17, tzinfo=timezone.utc), []
+    visits, now, lines = [visit() for _ in range(4)], datetime(2026, 5, 17, tzinfo=UTC), []
     for _ in range(GENERATED_LINES):
         if rng.random() < 0.2:
             visits[rng.randrange(len(visits))] = visit()

@@ -155,7 +155,7 @@ class Changes:
                         self.other_outputs += 1
 
     @contextlib.contextmanager
-    def running(self) -> Iterator["Changes"]:
+    def running(self) -> Iterator[Changes]:
         with ThreadPoolExecutor(2) as pool:
             threads = [pool.submit(self.read, self.totals.node.ends("out")), pool.submit(self.send)]
             try:

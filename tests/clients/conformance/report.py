@@ -168,7 +168,7 @@ class Results:
 
     def row(self) -> str:
         counts = " | ".join(str(len(self.having(result))) for result in ("passed", "failed", "skipped"))
-        today = datetime.datetime.now(datetime.timezone.utc).date()
+        today = datetime.datetime.now(datetime.UTC).date()
         return f"| [{self.suite}](#{self.suite}) | {self.version} | {counts} | {today} |\n"
 
     def section(self) -> str:

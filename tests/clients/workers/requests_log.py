@@ -12,7 +12,7 @@ import json
 import re
 import sys
 from collections import Counter
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import NamedTuple
 
@@ -70,7 +70,7 @@ def grouped(copies: int, time_format: str) -> dict[str, list[Request]]:
     groups: dict[str, list[Request]] = {}
     for copy in range(copies):
         for request in requests(copy):
-            time = datetime.fromtimestamp(request.hour_ms // 1000, timezone.utc)
+            time = datetime.fromtimestamp(request.hour_ms // 1000, UTC)
             groups.setdefault(time.strftime(time_format), []).append(request)
     return groups
 
