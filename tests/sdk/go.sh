@@ -39,7 +39,7 @@ go vet millstream/... ./...
 go test -vet=off millstream/... ./... | grep -v 'no test files'
 [ "${1:-}" != --gate ] || { echo "skipped: staticcheck: --gate leaves it out"; exit 0; }
 
-staticcheck_version=v0.7.0
+staticcheck_version=v0.8.2
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/millstream-ci/staticcheck-$staticcheck_version
 [ -x "$tools/staticcheck" ] || GOBIN=$tools go install "honnef.co/go/tools/cmd/staticcheck@$staticcheck_version"
 "$tools/staticcheck" -checks all millstream/... ./...

@@ -1,6 +1,6 @@
 module example.com/my-plugin
 
-go 1.25
+go 1.27
 
 require millstream v0.0.0
 
