@@ -5,7 +5,7 @@
 #   tests/console/run.sh --gate           # the checks, and the tests that .ci/run has time for
 #   tests/console/run.sh topics groups    # only these tests
 #
-# It needs Node.js 20.19 or later, and installs Chromium and kcat with apt-get, and the npm packages, if they are missing.
+# It needs Node.js 26 or later, and installs Chromium and kcat with apt-get, and the npm packages, if they are missing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

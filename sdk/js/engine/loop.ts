@@ -207,7 +207,7 @@ export function complete(call: () => unknown, isRun: boolean): unknown {
     },
   );
   try {
-    for (drain(); !finish; ) {
+    for (drain(); !finish;) {
       throwUnhandled();
       if (!step()) throw new Stop(NEVER_SETTLES);
     }

@@ -195,7 +195,7 @@ class Store<T> implements State<T> {
     if (!this.#isTable) platform.claimState();
     writeParts();
     const limit = toBytes("the end", end);
-    for (let from = keyBytes(start); ; ) {
+    for (let from = keyBytes(start); ;) {
       const page = this.#read(() => host().scan(this.#cache.name, from, limit, PAGE_ENTRIES));
       const last = page.at(-1);
       const next = last && Uint8Array.of(...last.key, 0);

@@ -230,7 +230,7 @@ function writeRecord(records: Writer, timestamp: number, offset: number, body: U
 function unpack(packed: Uint8Array, inputs?: InputRecord[]): InputRecord[] {
   const outputs: InputRecord[] = [];
   const reader = new Reader(packed);
-  for (let index = -1; reader.at < packed.length; ) {
+  for (let index = -1; reader.at < packed.length;) {
     const flags = packed[reader.at++];
     if (inputs) index += reader.varint();
     const input = inputs?.[index];

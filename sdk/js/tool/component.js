@@ -37,7 +37,7 @@ export const dataFile = (path, text) =>
  */
 function sectionsOf(component) {
   const sections = [];
-  for (let at = PREAMBLE.length; at < component.length; ) {
+  for (let at = PREAMBLE.length; at < component.length;) {
     const start = at++;
     let size = 0;
     for (let shift = 0, hasMore = true; hasMore; shift += 7) {

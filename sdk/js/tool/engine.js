@@ -83,6 +83,7 @@ export async function engineFor(world) {
   const sources = [join(SDK, "package.json"), ...["engine", "src", "tool", "wit"].flatMap(sourcesIn)];
   const directory = await cached(`engine-${digest([world, sources.map(readIfThere)])}`, async (scratch) => {
     console.error("building an engine for this plugin's imports; later builds reuse it");
+    // Held at 0.4: later releases make BigInts of offsets and times, which plugins get as numbers.
     const { componentize } = await import("componentize-qjs");
     const { compile } = await import("watr");
     const witPath = join(scratch, "wit");

@@ -89,7 +89,7 @@ function periodsOf(timeZone, locale, namesAt) {
     }
     return seen.get(key) === names;
   };
-  for (let time = FIRST; time < LAST; ) {
+  for (let time = FIRST; time < LAST;) {
     let next = time + stepAt(time);
     if (!add(next)) {
       while (next - time > 1000) {

@@ -87,7 +87,7 @@ export function decodeLossy(bytes: Uint8Array): string {
   if (typeof valid === "string") return valid;
   let text = "";
   let decoded = 0;
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const start = at;
     const lead = bytes[at++];
     if (lead < 0x80) continue;
