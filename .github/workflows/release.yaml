@@ -28,14 +28,14 @@ jobs:
             { echo "error: the tag $GITHUB_REF_NAME does not name the version in Cargo.toml"; exit 1; }
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.15"
       - name: Install the toolchain of rust-toolchain.toml
         run: rustup toolchain install --no-self-update
 
       - if: runner.os == 'Linux'
         uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - if: runner.os == 'Linux'
         name: Build and test the tarball, the packages and the image
