@@ -84,7 +84,7 @@ class Generator:
         return Sample({"type": base, "logicalType": logical}, base, {"string"}, value)
 
     def scalar(self) -> Sample:
-        chance, name, size = self.chance, self.name(), self.chance.randrange(5)
+        chance, name, size = self.chance, self.name(), self.chance.randrange(1, 5)
         plain: list[tuple[str, str, Callable[[], tuple[Any, Any]]]] = [
             ("null", "null", lambda: twice(None)),
             ("boolean", "boolean", lambda: twice(chance.random() < 0.5)),
