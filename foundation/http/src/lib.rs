@@ -26,7 +26,7 @@ use ureq::unversioned::transport::{
     Buffers, ConnectProxyConnector, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout,
     TcpConnector, Transport, TransportAdapter,
 };
-use ureq::{Agent, Error};
+use ureq::{Agent, Error, Proxy};
 
 /// The limit for a client that follows redirects.
 pub const REDIRECTS_MAX: u32 = 10;
@@ -85,7 +85,28 @@ pub fn public_tls() -> ClientConfig {
 /// Returns the usual settings: a whole request ends within `timeout`, uses the proxy that the environment names, and
 /// returns a response of any status. It follows no redirect, which could take a login to another host.
 pub fn config(timeout: Duration) -> ConfigBuilder<AgentScope> {
-    Agent::config_builder().timeout_global(Some(timeout)).max_redirects(0).http_status_as_error(false)
+    let exceptions = std::env::var("NO_PROXY").or_else(|_| std::env::var("no_proxy")).unwrap_or_default();
+    let proxy = Proxy::try_from_env().map(|proxy| as_tunnel(proxy, &exceptions));
+    let config = Agent::config_builder().proxy(proxy).timeout_global(Some(timeout));
+    config.max_redirects(0).http_status_as_error(false)
+}
+
+/// Lets a proxy get CONNECT also for `http://`, so that it neither caches nor rewrites a request. `exceptions` has the form
+/// of `NO_PROXY`, in which `10.0.` is a prefix.
+pub fn as_tunnel(proxy: Proxy, exceptions: &str) -> Proxy {
+    let mut tunnel =
+        Proxy::builder(proxy.protocol()).host(proxy.host()).port(proxy.port()).force_tunnel(true);
+    if let Some(user) = proxy.username() {
+        tunnel = tunnel.username(user);
+    }
+    if let Some(password) = proxy.password() {
+        tunnel = tunnel.password(password);
+    }
+    for exception in exceptions.split(',').map(str::trim) {
+        let is_prefix = exception.ends_with('.') && !exception.starts_with(['.', '*']);
+        tunnel = tunnel.no_proxy(&format!("{exception}{}", if is_prefix { "*" } else { "" }));
+    }
+    tunnel.build().unwrap_or(proxy)
 }
 
 /// Returns an agent that uses `tls` for addresses with `https://`.
@@ -207,5 +228,21 @@ impl Transport for TlsTransport {
 
     fn is_tls(&self) -> bool {
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tunnel_keeps_the_login_and_the_exceptions_of_its_proxy() {
+        let proxy = as_tunnel(Proxy::new("http://me:p%40ss@proxy.test:3128").unwrap(), "10.0., .own.test");
+        assert!(proxy.force_tunnel());
+        assert_eq!((proxy.host(), proxy.port()), ("proxy.test", 3128));
+        assert_eq!((proxy.username(), proxy.password()), (Some("me"), Some("p@ss")));
+        let is_direct = |url: &str| proxy.is_no_proxy(&url.parse().unwrap());
+        assert!(is_direct("http://10.0.1.2") && is_direct("http://a.own.test"));
+        assert!(!is_direct("http://10.1.1.2") && !is_direct("http://other.test"));
     }
 }

@@ -21,7 +21,8 @@ pub(crate) fn proxy_for(url: &Url, variables: &Variables) -> Result<Option<Proxy
     let is_http = |proxy: &Proxy| matches!(proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https);
     let invalid =
         RegistryError::Variable { variable, reason: "write http://HOST:PORT; SOCKS is not supported" };
-    Proxy::new(value.trim()).ok().filter(is_http).map(Some).ok_or(invalid)
+    let proxy = Proxy::new(value.trim()).ok().filter(is_http).ok_or(invalid)?;
+    Ok(Some(millstream_http::as_tunnel(proxy, "")))
 }
 
 fn matches(exception: &str, url: &Url) -> bool {
