@@ -43,6 +43,8 @@ pub(super) fn create(dir: &Path, identity: Identity, origin: Origin) -> Result<(
     let written = file.set_len(0).and_then(|()| file.write_all(&bytes)).and_then(|()| file.sync_all());
     written.map_err(io(&new))?;
     std::fs::rename(&new, &path).map_err(io(&path))?;
+    // Closing it is not enough: a child process that another thread starts now shares the file until its `exec`.
+    file.unlock().map_err(io(&path))?;
     File::open(dir).and_then(|dir| dir.sync_all()).map_err(io(dir))
 }
 
