@@ -34,6 +34,7 @@ def spell(draft: Draft, *others: Spelling) -> Spelling:
     """Writes `g` in another type. Neither `g` nor `h` is null afterwards, because null joins nothing."""
     spelling = draft.chance.choice([*others, *SPELLINGS, *([MIXED, MIXED] if draft.edition > 1 else [])])
     draft.has_mixed_types |= spelling == MIXED
+    draft.has_texts_with_quotes |= json.dumps(TEXTS) in spelling.filter
     draft.add(jq(f".g //= 9 | {{g: ({spelling.filter}), h: (.h // 9), x}}"))
     draft.select(g="coalesce(g, 9)", h="coalesce(h, 9)")
     draft.select(g=spelling.value)

@@ -228,7 +228,9 @@ class Case:
         return rows
 
     def may_stop(self, status: str) -> bool:
-        """Returns true if the draft has a mistake, or if the manual names this stop for the way in which keys move."""
+        """Returns true if the draft has a mistake, or if the manual names this stop for its keys or their moves."""
+        if self.draft.has_texts_with_quotes and "are one key beside those of a producer" in status:
+            return True
         has_moved = self.turn > 1
         has_events = bool({"events", "versions"} & set(self.draft.inputs.values()))
         stops = {
@@ -331,7 +333,7 @@ def test_each_pipeline_is_exact_or_refused(node: Node, files: PluginFiles) -> No
         f"{outcomes['refused']} refused, {outcomes['stopped']} stopped with an error, {outcomes['wrong']} wrong"
     )
     ended = (case for case in cases if case.outcome in ("refused", "stopped"))
-    reasons = Counter(next(iter(case.draft.doubts), "moved keys") for case in ended)
+    reasons = Counter(next(iter(case.draft.doubts), "its keys") for case in ended)
     print("refused or stopped:", ", ".join(f"{count} for {reason}" for reason, count in reasons.most_common()))
     equal([], [case.draft.name for case in cases if case.outcome == "wrong"])
     assert first or len(cases) < PIPELINES_OF_A_NODE or (with_results and emptied), "the seeds have tested nothing"

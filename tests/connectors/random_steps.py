@@ -52,6 +52,7 @@ class Draft:
         self.has_input_records = True
         self.may_have_composite_keys = False
         self.has_mixed_types = False
+        self.has_texts_with_quotes = False
         self.stage_has_state = False
         self.output = self.input("input", self.kind)
         # Different keys of one partition always have ties, whose only right winner is the first record.
