@@ -2,8 +2,7 @@
 
 mod equal_keys;
 
-pub(crate) use self::equal_keys::likeness;
-pub use self::equal_keys::{EqualKeys, KeyNames, moved_places};
+pub use self::equal_keys::{EqualKeys, KeyNames};
 
 use std::time::Duration;
 

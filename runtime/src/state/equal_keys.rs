@@ -10,8 +10,9 @@ use std::fmt;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use millstream_description::Origin;
-use millstream_planner::stage::{EqualKeys, moved_places};
+use millstream_planner::stage::EqualKeys;
 use millstream_port::StateError;
+use millstream_value::key::{is_shortest_value, moved_places, number_in};
 use millstream_value::{Decimal, nesting};
 use serde::de::{Deserializer as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -184,7 +185,9 @@ impl Key {
     /// Returns the plain key that has these values.
     fn plain(&self, values: &[Value]) -> Vec<u8> {
         let json = |value: &Value| match value.spelling {
-            Spelling::Quoted if !value.spells_json() => serde_json::Value::from(&*value.text).to_string(),
+            Spelling::Quoted if !is_shortest_value(&value.text) => {
+                serde_json::Value::from(&*value.text).to_string()
+            }
             _ => value.shortest(),
         };
         match values {
@@ -226,10 +229,10 @@ impl Key {
             match (own.spelling, other.spelling) {
                 (Spelling::Quoted, Spelling::Quoted) => own.text == other.text,
                 (Spelling::Quoted, _) => {
-                    rules.ignores_quotes && own.spells_json() && own.text == other.shortest()
+                    rules.ignores_quotes && is_shortest_value(&own.text) && own.text == other.shortest()
                 }
                 (_, Spelling::Quoted) => {
-                    rules.ignores_quotes && other.spells_json() && other.text == own.shortest()
+                    rules.ignores_quotes && is_shortest_value(&other.text) && other.text == own.shortest()
                 }
                 _ => own.shortest() == other.shortest(),
             }
@@ -247,20 +250,13 @@ impl Value {
 
     /// A text like `007` or `"1e2"` is an id, and not a number.
     fn number(&self) -> Option<Decimal> {
-        let is_id = matches!(self.text.trim_start_matches('-').as_bytes(), [b'0', b'0'..=b'9', ..])
-            || (self.spelling == Spelling::Quoted && self.text.contains(['e', 'E']));
-        if is_id { None } else { Decimal::parse(&self.text) }
+        let is_id = self.spelling == Spelling::Quoted && self.text.contains(['e', 'E']);
+        if is_id { None } else { number_in(&self.text) }
     }
 
     /// Returns the shortest form of a number, and any other value as it is.
     fn shortest(&self) -> String {
         self.number().map_or_else(|| self.text.clone(), |number| number.to_string())
-    }
-
-    /// True for the texts `7` and `true`, but not for `7.0`.
-    fn spells_json(&self) -> bool {
-        matches!(&*self.text, "true" | "false")
-            || self.number().is_some_and(|number| number.to_string() == self.text)
     }
 
     /// Returns `12` for `12.0`, unless it is in quotes.

@@ -1,5 +1,6 @@
-//! The meaning of a field's path and of a number. The node, the SDK and the built-in plugins share it.
+//! The meaning of a field's path, of a number and of a key. The node, the SDK and the built-in plugins share it.
 
+pub mod key;
 pub mod nesting;
 pub mod scan;
 pub mod search;

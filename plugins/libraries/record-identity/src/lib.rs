@@ -10,7 +10,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 
 pub use canonical::canonical;
-pub use key_part::{ignores_quotes, key_part};
+pub use key_part::{ignores_quotes, key_of_value, key_part};
 use millstream_sdk::ConfigSchema;
 use millstream_sdk::state::Upcoming;
 use millstream_sdk::{Error, Expected, JsonFields, Record, Result, check_json_nesting};

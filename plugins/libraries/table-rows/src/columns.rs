@@ -1,8 +1,7 @@
 //! Pairs the columns of two composite keys by their names.
 
-use std::cmp::Reverse;
-
 use millstream_sdk::check_json_nesting;
+use millstream_value::key::{likeness, places_by_name};
 use record_identity::ignores_quotes;
 use serde_json::value::RawValue;
 
@@ -21,24 +20,6 @@ pub fn values_of(key: &[u8]) -> Option<Vec<&str>> {
     }
     let values: Vec<&RawValue> = serde_json::from_slice(key).ok()?;
     Some(values.into_iter().map(RawValue::get).collect())
-}
-
-/// Returns for each wanted column the place of the one in `names` that has its name.
-pub fn places_by_name(wanted: &[String], names: &[String]) -> Vec<Option<usize>> {
-    let mut pairs = Vec::new();
-    for (at, name) in wanted.iter().enumerate() {
-        let of_name = names.iter().enumerate().map(|(place, own)| (likeness(own, name), at, place));
-        pairs.extend(of_name.filter(|(likeness, ..)| *likeness > 0));
-    }
-    // If two names match equally well, the column at the same position wins.
-    pairs.sort_by_key(|&(likeness, at, place)| (Reverse(likeness), at != place));
-    let mut places = vec![None; wanted.len()];
-    for (_, at, place) in pairs {
-        if places[at].is_none() && !places.contains(&Some(place)) {
-            places[at] = Some(place);
-        }
-    }
-    places
 }
 
 /// Pairs columns by name if all wanted ones have a namesake, and otherwise by position.
@@ -64,11 +45,4 @@ pub fn places_of_selected(listed: &[String], names: &[String], selected: &[Strin
     }
     let in_key = places_of_namesakes(selected, names);
     places_of_listed(listed, selected).into_iter().map(|at| in_key[at]).collect()
-}
-
-/// Grows with the steps at the end of two paths that are equal, like those of `after.shop.id` and `Shop.id`. It is 0
-/// if their last steps differ. The planner compares names in the same way.
-fn likeness(one: &str, other: &str) -> usize {
-    let pairs = one.rsplit(['.', '/']).zip(other.rsplit(['.', '/']));
-    2 * pairs.take_while(|(one, other)| one.eq_ignore_ascii_case(other)).count() + usize::from(one == other)
 }

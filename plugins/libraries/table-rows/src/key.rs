@@ -1,7 +1,7 @@
 //! One form for the keys that mean the same row.
 
-use millstream_sdk::{Result, check_json_nesting, json_members, json_text};
-use record_identity::{canonical, hex, ignores_quotes, key_part, sha256};
+use millstream_sdk::{Result, check_json_nesting, json_members};
+use record_identity::{canonical, hex, ignores_quotes, key_of_value, key_part, sha256};
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -57,8 +57,7 @@ pub fn with_key_parts(json: &str) -> Result<String> {
 /// Returns the plain key that has these JSON values.
 pub fn key_of_values(values: &[&str]) -> Result<String> {
     match values {
-        [text] if text.starts_with('"') => Ok(json_text(text)?.unwrap_or_default().into_owned()),
-        [only] => Ok(canonical(only)?.into_owned()),
+        [only] => Ok(key_of_value(only)?.into_owned()),
         _ => Ok(canonical(&format!("[{}]", values.join(",")))?.into_owned()),
     }
 }

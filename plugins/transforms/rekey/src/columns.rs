@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use millstream_sdk::description::KEY_FIELDS_HEADER;
 use millstream_sdk::json_members;
 use millstream_sdk::prelude::*;
+use millstream_value::key::places_by_name;
 use record_identity::canonical;
 use serde::Deserialize;
 use serde_json::Value;
-use table_rows::columns::{
-    places_by_name, places_of_listed, places_of_namesakes, places_of_selected, values_of,
-};
+use table_rows::columns::{places_of_listed, places_of_namesakes, places_of_selected, values_of};
 use table_rows::{names_in_key, plain_key, twins};
 
 #[derive(Deserialize)]

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use millstream_description::{Description, GroupField, Groups, Keys};
+use millstream_value::key::likeness;
 use serde::{Deserialize, Serialize};
 
 use super::super::problem::Problems;

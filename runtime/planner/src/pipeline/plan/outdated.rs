@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use millstream_base::gather::Gather as _;
 use millstream_description::Takes;
+use millstream_value::key::moved_places;
 
 use super::super::problem::{Problems, Severity};
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
@@ -14,7 +15,7 @@ use super::key_columns::{join_keys, lookup_keys};
 use super::planner::decide;
 use super::spreading::reordered_since;
 use super::{PartPlan, Plan};
-use crate::stage::{Deletes, KeyNames, moved_places};
+use crate::stage::{Deletes, KeyNames};
 
 #[derive(Debug, Clone)]
 pub struct Outdated {
