@@ -184,8 +184,7 @@ def test_the_first_edition_joins_keys_by_value_and_keeps_their_bytes(node):
     equal(paired | {'"alone"': {"a": 9, "b": None}}, rows(node, "bytes.within"))
     equal({a: {"a": at, "b": at} for at, (a, _, _) in enumerate(keys)}, rows(node, "bytes.as_of"))
     for name in stages:
-        headers = node.run("consume", "-t", f"bytes.{name}", "--from", "beginning", "--until-end", "-f", r"%h\n")
-        assert "__by" not in headers, headers
+        assert_no_shuffle_headers(node, f"bytes.{name}")
 
 
 @not_in_gate
@@ -266,19 +265,58 @@ def test_a_lookup_finds_plain_keys_by_other_spellings(node):
 def test_a_lookup_by_key_finds_a_whole_number_with_a_fraction(node):
     for edition in (1, 2):
         name, look = f"zeros{edition}", builtin("enrich", table="t") | {"tables": {"t": "@t"}}
-        apply(node, name, {"key": look, "field": look | {"by": "k"}}, {"@t": TABLE}, edition=edition)
+        apply(node, name, {"key": look}, {"@t": TABLE}, edition=edition)
         send(node, f"{name}.t", [(key, key) for key in ("12.0", "13", "14", "14.0", "1.10", "1e2")])
-        send(node, f"{name}.in", [(key, {"k": float(key)}) for key in ("12", "13.0", "14.0", "100", "2.5")])
-        neither = {"12": "12.0", "100": None, "2.5": None}
-        for stage, expected in (("key", {"13.0": "13", "14.0": "14.0"}), ("field", {"13": "13", "14": "14"})):
-            topic = f"{name}.{stage}"
-            until_equal(
-                lambda of=topic: {key: row["t"] for key, row in rows(node, of).items()}, neither | expected, topic
-            )
-        send(node, f"{name}.in", [("1.1", {"k": 1.1})])
-    until_equal(lambda: rows(node, "zeros1.key").get("1.1"), {"k": 1.1, "t": None}, "edition 1 compares texts")
+        send(node, f"{name}.in", [(key, {}) for key in ("12", "13.0", "14.0", "100", "2.5")])
+        expected = {"12": "12.0", "13.0": "13", "14.0": "14.0", "100": None, "2.5": None}
+        until_equal(lambda of=f"{name}.key": {key: row["t"] for key, row in rows(node, of).items()}, expected, name)
+        send(node, f"{name}.in", [("1.1", {})])
+    until_equal(lambda: rows(node, "zeros1.key").get("1.1"), {"t": None}, "edition 1 compares texts")
     expect_stop(node, "has the key 1.1 only with other zeros")
     equal(5, len(rows(node, "zeros2.key")))
+    node.run("pipeline", "delete", "zeros2")
+
+
+# A field, and the producer's key among these that it equals.
+SPELLED = [(1.1, "1.10"), ("1.1", None), ("1.10", "1.10"), (12.0, "12.0"), ("12", None), (100, "1e2"), ("1e2", "1e2")]
+SPELLED += [(7, "7"), ("7", "7"), ("7.0", None), (8, None), ("008", "008")]
+
+
+def assert_no_shuffle_headers(node, topic):
+    headers = node.run("consume", "-t", topic, "--from", "beginning", "--until-end", "-f", r"%h\n")
+    assert "__by" not in headers, headers
+
+
+def test_the_by_of_a_stage_keeps_the_type_of_its_field(node):
+    look = {"tables": {"t": "@t"}}
+    stages = {
+        "config": builtin("enrich", table="t", by="k") | look,
+        "stage": builtin("enrich", table="t") | look | {"by": "k"},
+        "within": by_time("in", "t", ("k", "$key"), within="1h", unmatched="a"),
+        "as_of": by_time("in", "t", ("k", "$key"), as_of="b", unmatched="a"),
+        "of_fields": by_time("late", "in", ("$key", "k"), as_of="b"),
+    }
+    keys = sorted({key for _, key in SPELLED if key})
+    expected = {n: key for n, (_, key) in enumerate(SPELLED)}
+    for edition in (1, 2):
+        name = f"typed{edition}"
+        apply(node, name, stages, {"@t": TABLE, "@late": EVENTS}, edition=edition)
+        send(node, f"{name}.t", [(key, key) for key in keys])
+        # The versions of one key have no order if their times are equal.
+        for n, (k, _) in enumerate(SPELLED):
+            send(node, f"{name}.in", [(0, {"n": n, "k": k})])
+        send(node, f"{name}.late", [(key, key) for key in keys])
+        node.run("pipeline", "flush", name)
+        for stage in ("config", "stage"):
+            equal((stage, expected), (stage, {row["n"]: row["t"] for _, row in results(node, f"{name}.{stage}")}))
+        for stage in ("within", "as_of"):
+            found = sorted((row["a"]["n"], row["b"], key) for key, row in results(node, f"{name}.{stage}"))
+            shown = [json.dumps(k).strip('"') if k != 12 else "12" for k, _ in SPELLED]
+            equal((stage, [(n, key, shown[n]) for n, key in expected.items()]), (stage, found))
+        latest = {key: n for n, key in expected.items() if key}
+        equal(latest, {key: row["b"]["n"] for key, row in results(node, f"{name}.of_fields")})
+        for stage in stages:
+            assert_no_shuffle_headers(node, f"{name}.{stage}")
 
 
 @not_in_gate

@@ -11,6 +11,6 @@ pub const SQL: &str = "builtin:sql";
 /// Decodes the inputs of queries. It is also the remedy for records with a schema.
 pub const DECODE: &str = "builtin:decode";
 
-/// The `state` of a join that keeps the header `__by.written`, and gives its results that key. Any plugin
+/// The `state` of a join that reads the headers `__by.written` and `__by.number`, and removes them. Any plugin
 /// may describe its state so.
 pub(crate) const STATE_WITH_WRITTEN_KEYS: &str = "join";

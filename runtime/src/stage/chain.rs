@@ -35,7 +35,8 @@ use crate::outputs::{OutputRecord, Transformed};
 use crate::plugin::{
     CallUsage, Instance, InstanceConfig, InstanceUsage, Plugin, PluginError, StartError, VersionUsage,
 };
-use crate::stage::{Numbering, has_bit};
+use crate::stage::output::repartition::remove_number_marks;
+use crate::stage::{Numbering, REPARTITION_PREFIX, has_bit};
 use crate::state::{
     Admission, KeyCheck, KeyPlaces, PartitionState, StageStates, StateCall, StateChanges, StateError,
     timers_of,
@@ -437,6 +438,9 @@ impl Chain {
             link.record.add(link.out.outputs.len() as u64);
             if let Some(arguments) = &arguments {
                 link.out = functions::results(current, arguments, &link.out);
+            }
+            if link.description.looks_up.is_some() && input.topic.starts_with(REPARTITION_PREFIX) {
+                remove_number_marks(current, &mut link.out);
             }
             link.deleter.complete(current, &mut link.out).map_err(stop)?;
             link.mark_rejected(current, &self.topics, &self.clock).await.map_err(|error| (index, error))?;

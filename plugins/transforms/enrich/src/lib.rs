@@ -14,9 +14,11 @@
 
 mod key_form;
 
+use std::borrow::Cow;
+
 use change_fields::envelope::Envelopes;
 use key_form::{FieldKey, KeyForm, KeyForms};
-use millstream_sdk::description::{Description, Reads};
+use millstream_sdk::description::{Description, NUMBER_HEADER, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 use millstream_sdk::{Decimal, Expected, FieldPath, JsonFields, JsonObject, check_json_nesting, json_text};
@@ -117,7 +119,7 @@ impl Transform for Enrich {
             return Ok(());
         }
         let mut object = record.json_object()?;
-        let nested;
+        let (nested, field_of_stage);
         let (by, own) = match &self.config.by {
             Some(name) if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') => {
                 (key_of(object.get(name), name)?, None)
@@ -126,7 +128,13 @@ impl Transform for Enrich {
                 nested = nested_field(&mut object, path)?;
                 (key_of(nested.as_deref(), path)?, None)
             }
-            None => (None, record.key()),
+            None => {
+                field_of_stage = field_in_key(&record);
+                match &field_of_stage {
+                    Some(json) => (Some(FieldKey::new(json)?), None),
+                    None => (None, record.key()),
+                }
+            }
         };
         let key = by.as_ref().map(|by| by.plain.as_bytes()).or(own);
         self.key.note(key.is_some());
@@ -224,7 +232,7 @@ impl Enrich {
         }
         Err(Error::reject(format!(
             "table {:?} has the key {key} only with other zeros at its end, and a key does not tell if it is a number or a \
-             text: name its field in the `by` of the plugin's `config`",
+             text: name its field in `by`",
             self.config.table
         )))
     }
@@ -312,6 +320,14 @@ fn nested_field(object: &mut JsonObject<'_>, path: &str) -> Result<Option<String
         found = path.all(object.to_string().as_bytes())?.first().map(|json| (*json).to_owned());
     }
     Ok(found)
+}
+
+/// Returns the JSON of the field of which the stage's `by` has made the key, if the key alone does not tell its type.
+fn field_in_key<'r>(record: &Record<'r>) -> Option<Cow<'r, str>> {
+    let is_number = record.header(NUMBER_HEADER)?.value?.is_empty();
+    // A producer can write the header, too.
+    let key = str::from_utf8(record.key()?).ok().filter(|key| Decimal::parse(key).is_some())?;
+    Some(if is_number { key.into() } else { format!("\"{key}\"").into() })
 }
 
 /// Returns the key that a field has.

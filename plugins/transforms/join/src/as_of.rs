@@ -12,18 +12,21 @@ use table_rows::{MadeWith, STEP_BYTES, STEP_ROWS, WORK, changed, check_whole, pr
 use crate::IGNORED_RECORDS;
 use crate::config::Plan;
 use crate::json::Json;
-use crate::written;
+use crate::written::Written;
 
 /// The key of the timers that end a wait.
 pub(crate) const WAKE: &[u8] = b"\0as-of";
+
+/// The value of a version that deletes its row.
+const DELETED: &str = "null";
 
 pub(crate) struct AsOf {
     plan: Plan,
     made_with: MadeWith,
     waiting: Waiting,
     envelopes: Envelopes,
-    /// By key, the latest first. `None` is a delete.
-    versions: State<Option<Json>>,
+    /// By key, the latest first, as [`Written::stored`] texts.
+    versions: State<Bytes>,
     /// By version and origin, the last place of the records that had a number. By version and `!`, the lane of those that
     /// have lost their origin, or nothing if they have several.
     places: State<Bytes>,
@@ -67,15 +70,17 @@ impl AsOf {
             Some(key) if !is_main => {
                 let value = value.filter(|_| Change::of(record, &self.envelopes).exists);
                 value.iter().try_for_each(|json| check_whole(json.text()))?;
-                let prefix = prefix_of(key);
-                let version = version_key(&prefix, at);
+                let (prefix, written) = (prefix_of(key), Written::of(record));
+                let version =
+                    [&prefix, place_of(at).as_bytes(), written.spelling().unwrap_or_default()].concat();
                 if self.is_replaced(&version, record)?
                     || (self.answered.get(&prefix)? >= Some(at) && !self.plan.takes_late(at)?)
                 {
                     return Ok(());
                 }
-                self.check_tie(&version, record, value.as_ref())?;
-                self.versions.put(version, value)
+                let value = value.as_ref().map_or(DELETED, Json::text);
+                self.check_tie(&version, record, value)?;
+                self.versions.put(version, Bytes::from(&*written.without_key().stored(value)))
             }
             None if !is_main && Change::of(record, &self.envelopes).is_truncate => Err(Error::stop(
                 "`as_of` can't follow a TRUNCATE: filter it out, to keep the versions before it",
@@ -96,14 +101,15 @@ impl AsOf {
     }
 
     /// Stops if a version differs from another one with its time, and their order is lost.
-    fn check_tie(&mut self, version: &[u8], record: &Record<'_>, value: Option<&Json>) -> Result<()> {
+    fn check_tie(&mut self, version: &[u8], record: &Record<'_>, value: &str) -> Result<()> {
         let Some(lane) = order_of(record).and_then(record_gate::lost_lane) else { return Ok(()) };
         let key = [version, b"!"].concat();
         let has_one_lane = self.places.get(&key)?.is_none_or(|known| known.0 == lane);
-        if !has_one_lane
-            && self.versions.get(version)?.flatten().as_ref().map(Json::text) != value.map(Json::text)
-        {
-            return Err(record_gate::lost_tie(record.timestamp()));
+        if !has_one_lane {
+            let stored = self.versions.get(version)?.unwrap_or_else(|| DELETED.into());
+            if Written::split(&stored).1 != value.as_bytes() {
+                return Err(record_gate::lost_tie(record.timestamp()));
+            }
         }
         self.places.put(key, Bytes(if has_one_lane { lane } else { Vec::new() }))
     }
@@ -116,15 +122,12 @@ impl AsOf {
             if out.bytes() >= STEP_BYTES {
                 return self.timers.set(Clock::Event, WORK, 0);
             }
-            let version = self.version_for(&held)?;
-            if version.is_some() || self.plan.sides[self.plan.main].writes_unmatched {
-                let pair = self.plan.output(
-                    self.plan.main,
-                    &Json::new(held.value().unwrap_or_default())?,
-                    version.as_ref(),
-                );
-                let key = written::of_held(&held);
-                written::restore(held.restore(out.record(timer)), key).value(pair).emit()?;
+            let written = Written::new(|name| held.header(name));
+            let version = self.version_for(&held, written)?;
+            if version != DELETED.as_bytes() || self.plan.sides[self.plan.main].writes_unmatched {
+                let value = Json::new(held.value().unwrap_or_default())?;
+                let pair = self.plan.pair(self.plan.main, value.text().as_bytes(), &version);
+                written.restore(held.restore(out.record(timer)), written.own_key()).value(pair).emit()?;
             }
             held.copies = 0;
             self.waiting.put(held)?;
@@ -136,17 +139,27 @@ impl AsOf {
         }
     }
 
-    fn version_for(&mut self, held: &Held) -> Result<Option<Json>> {
+    /// Returns the JSON of a record's partner. For a number, all its spellings are one row.
+    fn version_for(&mut self, held: &Held, own: Written<'_>) -> Result<Vec<u8>> {
         let prefix = held.group();
         if prefix.is_empty() {
-            return Ok(None);
+            return Ok(DELETED.into());
         }
         self.answered.update(prefix, |latest| held.at.max(latest.unwrap_or(0)))?;
-        let mut earlier = self.versions.range(version_key(prefix, held.at), [prefix, b"!"].concat())?;
-        Ok(earlier.next().transpose()?.and_then(|(_, version)| version))
+        for version in
+            self.versions.range([prefix, place_of(held.at).as_bytes()].concat(), [prefix, b"!"].concat())?
+        {
+            let (_, stored) = version?;
+            let (written, value) = Written::split(&stored);
+            if own.equals(written) {
+                return Ok(value.to_vec());
+            }
+        }
+        Ok(DELETED.into())
     }
 }
 
-fn version_key(prefix: &[u8], at: i64) -> Vec<u8> {
-    [prefix, format!(" {:016x}", !at).as_bytes()].concat()
+/// Returns the place of a time among the versions of a key.
+fn place_of(at: i64) -> String {
+    format!(" {:016x}", !at)
 }

@@ -10,6 +10,7 @@
 
 mod sweep;
 
+use millstream_sdk::RecordBuilder;
 use millstream_sdk::prelude::*;
 use table_rows::continue_at_once;
 
@@ -21,7 +22,7 @@ use crate::pages::{PageId, Pages};
 use crate::queue::{Held, Stored, Whole};
 use crate::room::Room;
 use crate::waiting::{Place, Queues, Unfinished, Waiting};
-use crate::written;
+use crate::written::Written;
 
 pub(crate) use sweep::Sweep;
 
@@ -127,7 +128,7 @@ impl Window {
             headers: Vec::new(),
         };
         if self.write_pairs(record, side, &mut queues, &mut new, out)? {
-            self.begin_wait(topic, &mut queues, &new.held, written::of(record))?;
+            self.begin_wait(topic, &mut queues, &new.held, Written::of(record))?;
         } else {
             let held = Whole { at, value: Json::new(value.as_bytes())?, matched: new.held.matched };
             let headers =
@@ -145,10 +146,10 @@ impl Window {
         topic: &str,
         queues: &mut Queues,
         record: &Whole<impl AsRef<str>>,
-        written_key: Option<&[u8]>,
+        written: Written<'_>,
     ) -> Result {
         let Whole { at, ref value, matched } = *record;
-        let value = written::stored(written_key, value.as_ref());
+        let value = written.stored(value.as_ref());
         let address = match self.pages.append(at, queues.key, value.as_ref())? {
             Some(address) => address,
             None => self.add_page(topic, at, queues.key, value.as_ref())?,
@@ -169,26 +170,24 @@ impl Window {
     ) -> Result<bool> {
         let Self { plan, waiting, pages, room, .. } = self;
         let partners = &plan.sides[1 - side].topic;
-        let own_key = written::of(cause).or_else(|| written::in_headers(headers));
+        let own = if cause.timer().is_some() { Written::in_headers(headers) } else { Written::of(cause) };
         let (from, to) = plan.partner_times(held.at).into_inner();
         waiting.visit(partners, queues, &(from.max(*partners_from)..=to), next, |partner| {
             if !room.take(out) {
                 return Ok(false);
             }
-            let pair =
-                with_value(pages, partner, |other| plan.pair(side, held.value.as_ref().as_bytes(), other))?;
-            let Some((key, pair)) = pair else { return Ok(true) };
+            let pair = with_value(pages, partner, |written, other| {
+                let value = || plan.pair(side, held.value.as_ref().as_bytes(), other);
+                own.equals(written).then(|| (own.shared_key(written), value()))
+            })?;
+            let Some((key, pair)) = pair.flatten() else { return Ok(true) };
             held.matched = true;
             partner.matched = true;
             let output = headers.iter().fold(out.record(cause), |output, (name, value)| match value {
                 Some(value) => output.header(name.as_str(), &value[..]),
                 None => output.null_header(name.as_str()),
             });
-            let output = match own_key {
-                Some(own) => written::restore(output, key.filter(|key| key == own)),
-                None => output,
-            };
-            output.value(pair).timestamp(held.at.max(partner.at)).emit()?;
+            own.restore(output, key).value(pair).timestamp(held.at.max(partner.at)).emit()?;
             Ok(true)
         })
     }
@@ -244,7 +243,7 @@ impl Window {
                     return Ok(false);
                 }
                 self.waiting.delete_first_unfinished(&topic, queues)?;
-                self.begin_wait(&topic, queues, &first.held, written::in_headers(&first.headers))?;
+                self.begin_wait(&topic, queues, &first.held, Written::in_headers(&first.headers))?;
             }
         }
         Ok(true)
@@ -267,14 +266,16 @@ impl Window {
             waiting.delete_before(&topic, queues, waits_from, |held| {
                 if let Some(side) = side.filter(|_| !held.matched)
                     && written_from.is_some_and(|from| held.at >= from)
-                    && let Some((key, alone)) =
-                        with_value(pages, held, |value| plan.pair(side, value, b"null"))?
+                    && let Some((key, alone)) = with_value(pages, held, |written, value| {
+                        (written.own_key().map(Vec::from), plan.pair(side, value, b"null"))
+                    })?
                 {
                     let Some((timer, out)) = &mut timer else { return Ok(false) };
                     if !room.take(out) {
                         return Ok(false);
                     }
-                    written::restore(out.record(timer), key).value(alone).timestamp(held.at).emit()?;
+                    let output = key.into_iter().fold(out.record(timer), RecordBuilder::key);
+                    output.value(alone).timestamp(held.at).emit()?;
                 }
                 count += 1;
                 latest = latest.max(Some(held.at));
@@ -320,16 +321,17 @@ impl Window {
     }
 }
 
-/// The written key of a waiting record, and the value of an output.
-type Made = (Option<Vec<u8>>, Vec<u8>);
-
-/// Returns the output that `make` makes of a record's value, or `None` if a sweep has deleted the value.
-fn with_value(pages: &mut Pages, held: &Held, make: impl FnOnce(&[u8]) -> Vec<u8>) -> Result<Option<Made>> {
+/// Returns what `make` makes of a waiting record, or `None` if a sweep has deleted its value.
+fn with_value<T>(
+    pages: &mut Pages,
+    held: &Held,
+    make: impl FnOnce(Written<'_>, &[u8]) -> T,
+) -> Result<Option<T>> {
     match &held.value {
         Stored::Paged(address) => Ok(pages.value(*address)?.map(|stored| {
-            let (key, value) = written::split(&stored);
-            (key.map(Vec::from), make(value))
+            let (written, value) = Written::split(&stored);
+            make(written, value)
         })),
-        Stored::Inline(value) => Ok(Some((None, make(value)))),
+        Stored::Inline(value) => Ok(Some(make(Written::default(), value))),
     }
 }

@@ -1,48 +1,101 @@
-//! Keeps the bytes of keys in the results of a join by time.
+//! Keeps the bytes of keys in the results of a join by time, and tells the spellings of a number apart.
 //!
 //! The shuffle gives `"EUR"` the key `EUR`. In the first edition of the pipeline file, it adds the written key as a header.
 //! A result has that key if all its records agree on it.
+//!
+//! If one input has the keys of a field and the other those of a producer, the shuffle also gives `1.10` the key `1.1`. The
+//! number 1.1 belongs to both, but the text `1.1` only to the second. Another header says which of the three a record has.
 
 use std::borrow::Cow;
 
-use millstream_sdk::RecordBuilder;
-use millstream_sdk::prelude::*;
-use record_gate::Held;
+use millstream_sdk::description::NUMBER_HEADER;
+use millstream_sdk::{Record, RecordBuilder};
 use table_rows::columns::WRITTEN_HEADER;
 
 use crate::text::Reader;
 
-/// Precedes the written key in a stored value. No JSON begins with it.
-const MARK: u8 = b'=';
+/// These precede the two headers in a stored value. No JSON begins with them.
+const NUMBER_MARK: u8 = b'#';
+const KEY_MARK: u8 = b'=';
 
-pub(crate) fn of<'r>(record: &Record<'r>) -> Option<&'r [u8]> {
-    record.header(WRITTEN_HEADER)?.value
+/// The form that the key of a record had before the shuffle.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Written<'a> {
+    key: Option<&'a [u8]>,
+    /// It is empty for a number.
+    number: Option<&'a [u8]>,
 }
 
-pub(crate) fn of_held(held: &Held) -> Option<Vec<u8>> {
-    held.header(WRITTEN_HEADER).map(Vec::from)
-}
-
-/// Returns the written key of a record whose headers are stored.
-pub(crate) fn in_headers(headers: &[(String, Option<Vec<u8>>)]) -> Option<&[u8]> {
-    headers.iter().find(|(name, _)| name == WRITTEN_HEADER)?.1.as_deref()
-}
-
-/// Returns the text that is stored for a waiting record.
-pub(crate) fn stored<'v>(key: Option<&[u8]>, value: &'v str) -> Cow<'v, str> {
-    match key.and_then(|key| str::from_utf8(key).ok()) {
-        Some(key) => format!("{}{}:{key}{value}", char::from(MARK), key.len()).into(),
-        None => value.into(),
+impl<'a> Written<'a> {
+    /// `header` returns the value of a record's header.
+    pub(crate) fn new(header: impl Fn(&str) -> Option<&'a [u8]>) -> Self {
+        Self { key: header(WRITTEN_HEADER), number: header(NUMBER_HEADER) }
     }
-}
 
-/// Returns the written key and the value of a [`stored`] text.
-pub(crate) fn split(stored: &[u8]) -> (Option<&[u8]>, &[u8]) {
-    let mut text = Reader(stored);
-    (text.bytes(MARK), text.0)
-}
+    pub(crate) fn of(record: &Record<'a>) -> Self {
+        Self::new(|name| record.header(name)?.value)
+    }
 
-/// Removes the header from a result, and gives the result this key.
-pub(crate) fn restore<'o, 'r>(output: RecordBuilder<'o, 'r>, key: Option<Vec<u8>>) -> RecordBuilder<'o, 'r> {
-    key.into_iter().fold(output.remove_header(WRITTEN_HEADER), RecordBuilder::key)
+    /// Reads the headers of a record that is unfinished.
+    pub(crate) fn in_headers(headers: &'a [(String, Option<Vec<u8>>)]) -> Self {
+        Self::new(|wanted| headers.iter().find(|(name, _)| name == wanted)?.1.as_deref())
+    }
+
+    /// Returns it and the value of a [`stored`](Self::stored) text.
+    pub(crate) fn split(stored: &'a [u8]) -> (Self, &'a [u8]) {
+        let mut text = Reader(stored);
+        let number = text.bytes(NUMBER_MARK);
+        let key = text.bytes(KEY_MARK);
+        (Self { key, number }, text.0)
+    }
+
+    /// Returns the text that is stored for a record.
+    pub(crate) fn stored(self, value: &str) -> Cow<'_, str> {
+        let mut text = String::new();
+        for (mark, header) in [(NUMBER_MARK, self.number), (KEY_MARK, self.key)] {
+            if let Some(header) = header.and_then(|header| str::from_utf8(header).ok()) {
+                text += &format!("{}{}:{header}", char::from(mark), header.len());
+            }
+        }
+        if text.is_empty() { value.into() } else { (text + value).into() }
+    }
+
+    /// Returns only what decides on its partners.
+    pub(crate) fn without_key(self) -> Self {
+        Self { key: None, ..self }
+    }
+
+    /// Returns the text of a key like `1.10`, which the shuffle has shortened.
+    pub(crate) fn spelling(self) -> Option<&'a [u8]> {
+        self.number.filter(|spelling| !spelling.is_empty())
+    }
+
+    /// True if two records that the shuffle has given one key belong together.
+    pub(crate) fn equals(self, other: Written<'_>) -> bool {
+        let is_number = |written: Written<'_>| written.number.is_some_and(<[u8]>::is_empty);
+        is_number(self) || is_number(other) || self.number == other.number
+    }
+
+    /// Returns the key of a record's result, unless it is that of the shuffle.
+    pub(crate) fn own_key(self) -> Option<&'a [u8]> {
+        self.key.or(self.spelling())
+    }
+
+    /// Does the same for a pair.
+    pub(crate) fn shared_key(self, other: Written<'_>) -> Option<&'a [u8]> {
+        let key = self.key.filter(|_| self.key == other.key);
+        key.or(self.spelling().filter(|_| self.number == other.number))
+    }
+
+    /// Removes the headers from a result of this record, and gives the result that key.
+    pub(crate) fn restore<'o, 'r>(
+        self,
+        mut output: RecordBuilder<'o, 'r>,
+        key: Option<&[u8]>,
+    ) -> RecordBuilder<'o, 'r> {
+        if self.key.is_some() || self.number.is_some() {
+            output = output.remove_header(WRITTEN_HEADER).remove_header(NUMBER_HEADER);
+        }
+        key.map(Vec::from).into_iter().fold(output, RecordBuilder::key)
+    }
 }

@@ -1,7 +1,9 @@
 //! The keys with which records reach a join.
 
 use millstream_sdk::RecordBuilder;
+use millstream_sdk::description::NUMBER_HEADER;
 use millstream_sdk::prelude::*;
+use millstream_value::key::number_in;
 use record_identity::ignores_quotes;
 use serde_json::Value;
 use table_rows::columns::{COLUMNS_HEADER, SELECTED_HEADER, WRITTEN_HEADER};
@@ -10,10 +12,12 @@ use table_rows::{plain_key, shuffle};
 use crate::columns::Columns;
 
 /// Gives a record of a join by time the plain form of its key, which is its own or is made of its fields.
+/// `is_number` is `None` unless the join must tell numbers from texts.
 pub(crate) fn event<'o, 'r>(
     columns: Option<&Columns>,
     (record, key): (&Record<'r>, &[u8]),
-    output: RecordBuilder<'o, 'r>,
+    is_number: Option<bool>,
+    mut output: RecordBuilder<'o, 'r>,
 ) -> Result<RecordBuilder<'o, 'r>> {
     let mut keeps_order = true;
     let plain = match columns {
@@ -32,8 +36,26 @@ pub(crate) fn event<'o, 'r>(
         }
     };
     // The first edition writes the key of a result as its records have it.
-    let is_written = plain != key && keeps_order && !ignores_quotes();
-    Ok(if is_written { output.header(WRITTEN_HEADER, key.to_vec()) } else { output }.key(plain))
+    if plain != key && keeps_order && !ignores_quotes() {
+        output = output.header(WRITTEN_HEADER, key.to_vec());
+    }
+    Ok(match is_number {
+        Some(true) => output.header(NUMBER_HEADER, "").key(plain),
+        // All spellings of a number meet under its shortest one, and the join decides which of them are equal.
+        Some(false) if let Some(shortest) = shortened(&plain) => {
+            output.header(NUMBER_HEADER, plain).key(shortest)
+        }
+        _ => output.key(plain),
+    })
+}
+
+/// Returns `1.1` for `1.10`, and `None` for a key that is no longer spelling of a number.
+fn shortened(key: &[u8]) -> Option<String> {
+    if key.iter().all(u8::is_ascii_digit) {
+        return None;
+    }
+    let shortest = number_in(str::from_utf8(key).ok()?)?.to_string();
+    (shortest.as_bytes() != key).then_some(shortest)
 }
 
 /// Begins the output for a change of a table. Rows that are `everywhere` go to all partitions.

@@ -24,10 +24,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use columns::Columns;
-use millstream_sdk::description::{CHANGE_HEADER, Description, Keys, ROW_HEADER, Reads};
+use millstream_sdk::description::{CHANGE_HEADER, Description, Keys, NUMBER_HEADER, ROW_HEADER, Reads};
 use millstream_sdk::prelude::*;
-use millstream_sdk::{FieldPath, JsonFields};
-use record_identity::{By as Paths, Identity, Missing, key_part};
+use millstream_sdk::{FieldPath, JsonFields, RecordBuilder};
+use millstream_value::key::number_in;
+use record_identity::{By as Paths, Identity, Missing, key_of_value, key_part};
 use serde::Deserialize;
 use table_rows::columns::{COLUMNS_HEADER, SELECTED_HEADER, WRITTEN_HEADER};
 use table_rows::shuffle::{Change, Envelopes, KEY_HEADER};
@@ -36,11 +37,19 @@ use table_rows::twins;
 /// Stands for the record's own key in the place of a field.
 const OWN_KEY: &str = "$key";
 /// In a repartition topic, these headers give a record's key, source and originals, and mark a row. So no producer may set them.
-const HOST_HEADERS: [&str; 7] =
-    [KEY_HEADER, "__by.source", "__by", ROW_HEADER, COLUMNS_HEADER, SELECTED_HEADER, WRITTEN_HEADER];
+const HOST_HEADERS: [&str; 8] = [
+    KEY_HEADER,
+    "__by.source",
+    "__by",
+    ROW_HEADER,
+    COLUMNS_HEADER,
+    SELECTED_HEADER,
+    WRITTEN_HEADER,
+    NUMBER_HEADER,
+];
 
-/// The host sets `groups`, `everywhere`, `columns`, `plain`, `twins`, `key_header` and `source_header` in the stages that
-/// write its repartition topics.
+/// The host sets `groups`, `everywhere`, `columns`, `plain`, `twins`, `numbers`, `key_header` and `source_header` in the
+/// stages that write its repartition topics.
 #[derive(Deserialize, ConfigSchema)]
 #[serde(deny_unknown_fields)]
 struct Config {
@@ -59,6 +68,9 @@ struct Config {
     /// Gives the text `["404"]` the key `404`, so that totals notice if two groups would have one key. Default: `false`.
     #[serde(default)]
     twins: bool,
+    /// Notes in a header if a key is made of a number, or of a text like `1.10`. Default: `false`.
+    #[serde(default)]
+    numbers: bool,
     /// The name of a header that gets the record's own key. The fields of `by` are then compared as builtin:dedupe does it.
     key_header: Option<String>,
     /// The name of a header that gets `TOPIC PARTITION OFFSET`.
@@ -88,6 +100,7 @@ struct Rekey {
     columns: Option<Columns>,
     is_plain: bool,
     gathers_twins: bool,
+    marks_numbers: bool,
     envelopes: Envelopes,
     source_header: Option<String>,
 }
@@ -98,6 +111,13 @@ struct Key {
     fields: JsonFields,
     parts: Vec<Part>,
     takes_null: bool,
+}
+
+/// A key that is made of fields.
+struct NewKey<'r> {
+    text: Cow<'r, str>,
+    /// True if its only field is a number.
+    is_number: bool,
 }
 
 enum Part {
@@ -145,6 +165,7 @@ impl Transform for Rekey {
             columns: config.columns,
             is_plain: config.plain,
             gathers_twins: config.twins,
+            marks_numbers: config.numbers,
             envelopes: Envelopes::new()?,
             source_header: config.source_header,
         })
@@ -188,20 +209,20 @@ impl Transform for Rekey {
                         output = output.null_value().header(CHANGE_HEADER, "t");
                         None
                     }
-                    Ok(key) if self.is_plain => {
-                        if let Some(key) = key.as_deref().map(str::as_bytes).or(record.key()) {
-                            output = joins::event(self.columns.as_ref(), (&record, key), output)?;
+                    Ok(new) if self.is_plain => {
+                        let is_number = new.as_ref().is_some_and(|new| new.is_number);
+                        if let Some(key) = new.as_ref().map(|new| new.text.as_bytes()).or(record.key()) {
+                            let is_number = self.marks_numbers.then_some(is_number);
+                            output = joins::event(self.columns.as_ref(), (&record, key), is_number, output)?;
                         }
                         None
                     }
-                    Ok(Some(key)) if self.gathers_twins && key.starts_with('[') => {
-                        Some(twins::value_in_key(key.as_bytes()).unwrap_or(key.as_bytes()).to_vec())
-                    }
-                    Ok(Some(Cow::Borrowed(key))) => {
-                        output = output.key(key);
+                    Ok(Some(new)) => {
+                        output = self.with_key(new, output);
                         None
                     }
-                    key => key?.map(Cow::into_owned).map(String::into_bytes),
+                    Ok(None) => None,
+                    Err(error) => return Err(error),
                 },
                 (None, None) => {
                     return Err(Error::stop(format!(
@@ -217,6 +238,29 @@ impl Transform for Rekey {
                 output.header(name.as_str(), format!("{topic} {} {}", record.partition(), record.offset()));
         }
         output.emit()
+    }
+}
+
+impl Rekey {
+    fn with_key<'o, 'r>(
+        &self,
+        NewKey { text, is_number }: NewKey<'r>,
+        mut output: RecordBuilder<'o, 'r>,
+    ) -> RecordBuilder<'o, 'r> {
+        if self.marks_numbers && is_number {
+            output = output.header(NUMBER_HEADER, "");
+        } else if self.marks_numbers && number_in(&text).is_some() {
+            output = output.header(NUMBER_HEADER, text.to_string());
+        }
+        if self.gathers_twins
+            && let Some(value) = twins::value_in_key(text.as_bytes())
+        {
+            return output.key(value.to_vec());
+        }
+        match text {
+            Cow::Borrowed(text) => output.key(text),
+            Cow::Owned(text) => output.key(text),
+        }
     }
 }
 
@@ -255,7 +299,7 @@ impl Key {
     }
 
     /// Returns the new key of a record; none if the record keeps its own.
-    fn of<'r>(&self, record: &Record<'r>) -> Result<Option<Cow<'r, str>>> {
+    fn of<'r>(&self, record: &Record<'r>) -> Result<Option<NewKey<'r>>> {
         let not_json = |error: Error| self.with_hint(error.reason());
         let (mut one, several);
         let found: &[Option<&str>] = match self.parts[..] {
@@ -271,16 +315,18 @@ impl Key {
                 &several
             }
         };
-        Ok(Some(match &self.parts[..] {
-            [part] => match self.json_of(part, record, found)? {
+        if let [part] = &self.parts[..] {
+            let json = self.json_of(part, record, found)?;
+            let is_number = matches!(json.as_bytes(), [b'-' | b'0'..=b'9', ..]);
+            let text = match json {
                 Cow::Borrowed(json) => text_of(json)?,
                 Cow::Owned(json) => text_of(&json)?.into_owned().into(),
-            },
-            parts => {
-                let value = |part| Ok(key_part(&canonical(&self.json_of(part, record, found)?)?).to_owned());
-                format!("[{}]", parts.iter().map(value).collect::<Result<Vec<_>>>()?.join(",")).into()
-            }
-        }))
+            };
+            return Ok(Some(NewKey { text, is_number }));
+        }
+        let value = |part| Ok(key_part(&canonical(&self.json_of(part, record, found)?)?).to_owned());
+        let values = self.parts.iter().map(value).collect::<Result<Vec<_>>>()?;
+        Ok(Some(NewKey { text: format!("[{}]", values.join(",")).into(), is_number: false }))
     }
 
     fn json_of<'j>(
@@ -322,28 +368,20 @@ impl Key {
     }
 }
 
-/// Returns a text without its quotes, and other JSON as JSON.
+/// Returns the key of one value. An array or an object stays as it is written.
 fn text_of(json: &str) -> Result<Cow<'_, str>> {
-    if !json.starts_with('"') {
-        return canonical(json);
-    }
-    match json.contains('\\') {
-        true => Ok(unescaped(json)?.into()),
-        false => Ok(json[1..json.len() - 1].into()),
-    }
+    if json.starts_with(['[', '{']) { Ok(json.into()) } else { key_of_value(json) }
 }
 
 /// Returns the JSON of a text or a number so that equal ones have the same.
 fn canonical(json: &str) -> Result<Cow<'_, str>> {
     match json.as_bytes().first() {
         Some(b'-' | b'0'..=b'9') => record_identity::canonical(json),
-        Some(b'"') if json.contains('\\') => Ok(serde_json::Value::from(unescaped(json)?).to_string().into()),
+        Some(b'"') if json.contains('\\') => {
+            Ok(serde_json::Value::from(key_of_value(json)?).to_string().into())
+        }
         _ => Ok(json.into()),
     }
-}
-
-fn unescaped(json: &str) -> Result<String> {
-    serde_json::from_str(json).map_err(|error| format!("the value is not JSON: {error}").into())
 }
 
 #[cfg(test)]

@@ -9,12 +9,13 @@
 
 use std::sync::Arc;
 
-use millstream_description::ROW_HEADER;
+use millstream_description::{NUMBER_HEADER, ROW_HEADER};
 use millstream_record::{Header, Headers};
 
 use crate::batch::{InputBatch, Source, put_body};
 use crate::outputs::{OutputRecord, Transformed};
 use crate::stage::chain::next_input;
+use crate::stage::output::assemble::parsed;
 use crate::stage::{KEY_HEADER, REPARTITION_PREFIX, SOURCE_HEADER};
 
 /// Moves the source headers of a batch from a repartition topic to [`InputBatch::source`], and its key headers to the
@@ -61,6 +62,22 @@ fn source_in(headers: Headers<'_>) -> Option<(&str, i32, i64)> {
 /// Removes the header with which a producer could pass its record off as one from the shuffle of a table.
 pub(crate) fn without_row_marks(input: InputBatch) -> InputBatch {
     without_header(&input, ROW_HEADER).map_or(input, |plain| InputBatch { lineage: Vec::new(), ..plain })
+}
+
+/// Removes [`NUMBER_HEADER`] from the outputs of a lookup. The plugin need not know it, and the next one may change the key.
+pub(in crate::stage) fn remove_number_marks(input: &InputBatch, out: &mut Transformed) {
+    if !input.may_have_header(NUMBER_HEADER) {
+        return;
+    }
+    let mut payload = Vec::with_capacity(out.payload.len());
+    for output in &mut out.outputs {
+        let unchanged = || input.body(&input.records[output.index as usize]);
+        let (key, value, headers) =
+            parsed(output.body.map_or_else(unchanged, |span| span.of(&out.payload))).fields();
+        let others = headers.filter(|header| header.key != NUMBER_HEADER.as_bytes());
+        output.body = Some(put_body(&mut payload, key, value, others));
+    }
+    out.payload = payload;
 }
 
 /// Returns `None` if no record has the header.

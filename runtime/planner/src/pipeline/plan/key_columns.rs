@@ -15,7 +15,7 @@ use super::edge::maps_rows;
 use super::planner::writes;
 use super::{Facts, Plan};
 use crate::own_plugins::REKEY;
-use crate::stage::{EqualKeys, KeyNames, likeness};
+use crate::stage::{EqualKeys, KeyNames};
 
 /// A longer way is a circle, which another check reports.
 const STEPS_MAX: usize = 64;
@@ -201,6 +201,10 @@ impl JoinKey {
             knows_all: known.len() == join.from.len(),
             topics: known.into_iter().collect(),
         })
+    }
+
+    pub(in crate::pipeline) fn knows_all(&self) -> bool {
+        self.knows_all
     }
 
     /// True if a shuffle that was planned with another key, or with none, could pair the wrong rows.

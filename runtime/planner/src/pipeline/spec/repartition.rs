@@ -229,8 +229,6 @@ impl Splitter<'_> {
     fn joins_plain_keys(&self, stage: &StageDefinition) -> bool {
         let has_own_keys = stage.from.iter().any(|(topic, _)| stage.listed_key(topic).is_none());
         let is_current = !stage.reading.rules.is_legacy();
-        // Any other join of the first edition may parse its keys, or write them as they come.
-        let restores_keys = |join: &Description| join.state.as_deref() == Some(STATE_WITH_WRITTEN_KEYS);
         let mut joins = stage.descriptions().filter(|plugin| plugin.joins);
         joins.any(|join| self.edition > 1 || (has_own_keys && is_current && restores_keys(join)))
     }
@@ -250,7 +248,28 @@ impl Splitter<'_> {
         if !stage.reading.rules.is_legacy() && stage.descriptions().any(sums_one_field) {
             rekey["twins"] = true.into();
         }
+        if self.meets_untyped_keys(stage) {
+            rekey["numbers"] = true.into();
+        }
         rekey
+    }
+
+    /// True if the stage's `by` makes keys of one field, and a plugin compares them with the keys of producers. These may
+    /// spell the number 1.1 as `1.10`, so the plugin must know if the field was a number.
+    fn meets_untyped_keys(&self, stage: &StageDefinition) -> bool {
+        let Planning::Planned(plan) = self.planning else { return false };
+        let is_one_field = |topic: &str| stage.listed_key(topic).is_some_and(|fields| fields.len() == 1);
+        if stage.reading.rules.is_legacy() || !stage.from.iter().any(|(topic, _)| is_one_field(topic)) {
+            return false;
+        }
+        if let Some(grouping) = stage.descriptions().find(|plugin| plugin.groups.is_some()) {
+            let has_producers = plan.join_key(&stage.name).is_some_and(|key| !key.knows_all());
+            return grouping.joins && restores_keys(grouping) && has_producers;
+        }
+        // Decoders run before the shuffle.
+        let behind_shuffle = stage.descriptions().skip_while(|plugin| plugin.decodes);
+        let mut with_that_key = behind_shuffle.take_while(|plugin| !plugin.changes_keys());
+        with_that_key.any(|plugin| plugin.looks_up.is_some())
     }
 
     fn label(&self, used: &PluginUse) -> String {
@@ -320,6 +339,12 @@ impl Splitter<'_> {
         };
         vec![writer, reader]
     }
+}
+
+/// True for a join that knows the headers with which its shuffle tells how a key was written. Any other one may parse its
+/// keys, or write them as they come.
+fn restores_keys(join: &Description) -> bool {
+    join.state.as_deref() == Some(STATE_WITH_WRITTEN_KEYS)
 }
 
 fn rekey_of_tables(everywhere: &[String]) -> Json {
