@@ -4,10 +4,11 @@ use millstream_sdk::Result;
 use millstream_sdk::state::Bytes;
 use millstream_sql_program::Total;
 use millstream_sql_value::{read_bytes, read_int, write_bytes, write_int};
+use row_bags::too_many;
 
 use crate::context::Context;
 use crate::rows::{Row, decoded, malformed};
-use crate::totals::{Running, too_many};
+use crate::totals::Running;
 
 pub(crate) struct Group {
     /// Its stored form before this call.

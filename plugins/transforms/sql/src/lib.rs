@@ -9,7 +9,6 @@
 //! timer instead: see `failures`.
 
 mod agenda;
-mod bags;
 mod bundles;
 mod context;
 mod driver;

@@ -5,8 +5,7 @@ use std::collections::BinaryHeap;
 use millstream_sdk::Result;
 use millstream_sql_program::Shortlist;
 use millstream_sql_value::Value;
-
-use crate::rows::{Map, entry};
+use row_bags::{Map, entry};
 
 #[derive(Default)]
 pub(crate) struct Shortlists {

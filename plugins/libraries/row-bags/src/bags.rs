@@ -5,17 +5,14 @@
 //!
 //! Changes stay here until the end of the call. Until then pages are only split, so a range that is not cached is as it is stored.
 
-mod page;
-
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 
-pub(crate) use self::page::Entry;
-use self::page::Page;
-use crate::rows::{Map, compare, entry, malformed};
-use crate::totals::too_many;
+use crate::map::{Map, compare, entry};
+use crate::page::{Entry, Page};
+use crate::{damaged, too_many};
 
-pub(crate) struct Bags {
+pub struct Bags {
     lasts: State<Bytes>,
     pages: State<Bytes>,
     cached: Map<Bag>,
@@ -34,7 +31,7 @@ struct Bag {
 impl Bag {
     fn load(lasts: &State<Bytes>, key: &[u8]) -> Result<Self> {
         let last = lasts.get(key)?.map_or_else(|| Some(Page::default()), |bytes| Page::read(bytes.0));
-        Ok(Self { last: last.ok_or_else(malformed)?, earlier: Vec::new(), recent: 0 })
+        Ok(Self { last: last.ok_or_else(damaged)?, earlier: Vec::new(), recent: 0 })
     }
 
     /// Returns the index of the first cached page that ends behind a member.
@@ -60,8 +57,8 @@ impl Bag {
             if !self.earlier.get(self.recent).is_some_and(|cached| has_member(cached)) {
                 let stored =
                     pages.range([key, member, &[0]].concat(), [key, &self.last.lower, &[0]].concat())?;
-                let (name, bytes) = stored.expecting(1).next().ok_or_else(malformed)??;
-                let page = Page::read(bytes.0).ok_or_else(malformed)?;
+                let (name, bytes) = stored.expecting(1).next().ok_or_else(damaged)??;
+                let page = Page::read(bytes.0).ok_or_else(damaged)?;
                 self.earlier.insert(self.recent, Box::new((name[key.len()..].to_vec(), page)));
             }
         }
@@ -71,22 +68,17 @@ impl Bag {
 }
 
 impl Bags {
-    pub(crate) fn open(name: &str) -> Result<Self> {
+    pub fn open(name: &str) -> Result<Self> {
         let pages = State::open(&format!("{name}.pages"))?;
         Ok(Self { lasts: State::open(name)?, pages, cached: Map::default(), scratch: Vec::new() })
     }
 
-    pub(crate) fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Result<()> {
+    pub fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Result<()> {
         self.lasts.prefetch_keys(keys)
     }
 
     /// Returns the first entry from a member on.
-    pub(crate) fn first<T>(
-        &mut self,
-        key: &[u8],
-        from: &[u8],
-        read: impl Fn(Entry<'_>) -> T,
-    ) -> Result<Option<T>> {
+    pub fn first<T>(&mut self, key: &[u8], from: &[u8], read: impl Fn(Entry<'_>) -> T) -> Result<Option<T>> {
         let mut found = None;
         self.walk(key, from, |entry| {
             found = Some(read(*entry));
@@ -95,14 +87,14 @@ impl Bags {
         Ok(found)
     }
 
-    pub(crate) fn get(&mut self, key: &[u8], member: &[u8]) -> Result<Option<Entry<'_>>> {
+    pub fn get(&mut self, key: &[u8], member: &[u8]) -> Result<Option<Entry<'_>>> {
         let bag = entry(&mut self.cached, key, || Bag::load(&self.lasts, key))?;
         let (_, page) = bag.page(&self.pages, key, member)?;
         Ok(page.search(member).ok().and_then(|index| page.get(index)))
     }
 
     /// Inserts an entry, or adds its count to that of its member. Returns the count before.
-    pub(crate) fn add(&mut self, key: &[u8], new: Entry<'_>) -> Result<i64> {
+    pub fn add(&mut self, key: &[u8], new: Entry<'_>) -> Result<i64> {
         let bag = entry(&mut self.cached, key, || Bag::load(&self.lasts, key))?;
         let (_, page) = bag.page(&self.pages, key, new.member)?;
         let found = page.search(new.member);
@@ -110,7 +102,7 @@ impl Bags {
         let before = old.count;
         let count = before.checked_add(new.count).ok_or_else(too_many)?;
         if count < 0 {
-            return Err(malformed());
+            return Err(damaged());
         }
         Entry { count, ..old }.write(&mut self.scratch);
         page.set(found, &self.scratch);
@@ -127,7 +119,7 @@ impl Bags {
 
     /// Visits the entries from a member on, while `visit` returns true. It may change their counts and marks. Returns true if
     /// it has reached the end.
-    pub(crate) fn walk(
+    pub fn walk(
         &mut self,
         key: &[u8],
         from: &[u8],
@@ -148,7 +140,7 @@ impl Bags {
     }
 
     /// Stores the changes. Returns the change in the number of bags.
-    pub(crate) fn flush(&mut self) -> Result<i64> {
+    pub fn flush(&mut self) -> Result<i64> {
         let mut removed = Vec::new();
         // All scans come before the writes, which would slow them down.
         for (key, bag) in &mut self.cached {
