@@ -6,17 +6,30 @@
 //! Changes stay here until the end of the call. Until then pages are only split, so a range that is not cached is as it is stored.
 
 use millstream_sdk::prelude::*;
-use millstream_sdk::state::Bytes;
+use millstream_sdk::state::{Bytes, Format};
 
 use crate::map::{Map, compare, entry};
 use crate::page::{Entry, Page};
 use crate::{damaged, too_many};
 
 pub struct Bags {
-    lasts: State<Bytes>,
-    pages: State<Bytes>,
+    stores: Stores,
     cached: Map<Bag>,
     scratch: Vec<u8>,
+}
+
+struct Stores {
+    lasts: State<Bytes>,
+    pages: State<Bytes>,
+    /// The bytes of the cached pages when they were read.
+    read_bytes: usize,
+}
+
+impl Stores {
+    fn page_of(&mut self, bytes: Bytes) -> Result<Page> {
+        self.read_bytes += bytes.len();
+        Page::read(bytes.0).ok_or_else(damaged)
+    }
 }
 
 struct Bag {
@@ -29,9 +42,10 @@ struct Bag {
 }
 
 impl Bag {
-    fn load(lasts: &State<Bytes>, key: &[u8]) -> Result<Self> {
-        let last = lasts.get(key)?.map_or_else(|| Some(Page::default()), |bytes| Page::read(bytes.0));
-        Ok(Self { last: last.ok_or_else(damaged)?, earlier: Vec::new(), recent: 0 })
+    fn load(stores: &mut Stores, key: &[u8]) -> Result<Self> {
+        let last =
+            stores.lasts.get(key)?.map_or_else(|| Ok(Page::default()), |bytes| stores.page_of(bytes))?;
+        Ok(Self { last, earlier: Vec::new(), recent: 0 })
     }
 
     /// Returns the index of the first cached page that ends behind a member.
@@ -42,7 +56,7 @@ impl Bag {
     /// Returns the page to which a member belongs, with its upper bound.
     fn page(
         &mut self,
-        pages: &State<Bytes>,
+        stores: &mut Stores,
         key: &[u8],
         member: &[u8],
     ) -> Result<(Option<&Vec<u8>>, &mut Page)> {
@@ -55,10 +69,11 @@ impl Bag {
         if !self.earlier.get(self.recent).is_some_and(|cached| has_member(cached)) {
             self.recent = self.index_behind(member);
             if !self.earlier.get(self.recent).is_some_and(|cached| has_member(cached)) {
-                let stored =
-                    pages.range([key, member, &[0]].concat(), [key, &self.last.lower, &[0]].concat())?;
+                let stored = stores
+                    .pages
+                    .range([key, member, &[0]].concat(), [key, &self.last.lower, &[0]].concat())?;
                 let (name, bytes) = stored.expecting(1).next().ok_or_else(damaged)??;
-                let page = Page::read(bytes.0).ok_or_else(damaged)?;
+                let page = stores.page_of(bytes)?;
                 self.earlier.insert(self.recent, Box::new((name[key.len()..].to_vec(), page)));
             }
         }
@@ -69,12 +84,28 @@ impl Bag {
 
 impl Bags {
     pub fn open(name: &str) -> Result<Self> {
-        let pages = State::open(&format!("{name}.pages"))?;
-        Ok(Self { lasts: State::open(name)?, pages, cached: Map::default(), scratch: Vec::new() })
+        Self::open_format(name, 0)
+    }
+
+    pub(crate) fn open_format(name: &str, format: u32) -> Result<Self> {
+        let open = |name: &str| State::open_format(name, Format::new(format));
+        let stores = Stores { pages: open(&format!("{name}.pages"))?, lasts: open(name)?, read_bytes: 0 };
+        Ok(Self { stores, cached: Map::default(), scratch: Vec::new() })
+    }
+
+    /// Returns the bytes that it has read since the last flush.
+    pub(crate) fn read_bytes(&self) -> usize {
+        self.stores.read_bytes
+    }
+
+    /// Forgets the changes since the last flush.
+    pub(crate) fn discard(&mut self) {
+        self.cached.clear();
+        self.stores.read_bytes = 0;
     }
 
     pub fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Result<()> {
-        self.lasts.prefetch_keys(keys)
+        self.stores.lasts.prefetch_keys(keys)
     }
 
     /// Returns the first entry from a member on.
@@ -88,15 +119,15 @@ impl Bags {
     }
 
     pub fn get(&mut self, key: &[u8], member: &[u8]) -> Result<Option<Entry<'_>>> {
-        let bag = entry(&mut self.cached, key, || Bag::load(&self.lasts, key))?;
-        let (_, page) = bag.page(&self.pages, key, member)?;
+        let bag = entry(&mut self.cached, key, || Bag::load(&mut self.stores, key))?;
+        let (_, page) = bag.page(&mut self.stores, key, member)?;
         Ok(page.search(member).ok().and_then(|index| page.get(index)))
     }
 
     /// Inserts an entry, or adds its count to that of its member. Returns the count before.
     pub fn add(&mut self, key: &[u8], new: Entry<'_>) -> Result<i64> {
-        let bag = entry(&mut self.cached, key, || Bag::load(&self.lasts, key))?;
-        let (_, page) = bag.page(&self.pages, key, new.member)?;
+        let bag = entry(&mut self.cached, key, || Bag::load(&mut self.stores, key))?;
+        let (_, page) = bag.page(&mut self.stores, key, new.member)?;
         let found = page.search(new.member);
         let old = found.ok().and_then(|index| page.get(index)).unwrap_or(Entry { count: 0, ..new });
         let before = old.count;
@@ -125,10 +156,10 @@ impl Bags {
         from: &[u8],
         mut visit: impl FnMut(&mut Entry<'_>) -> Result<bool>,
     ) -> Result<bool> {
-        let bag = entry(&mut self.cached, key, || Bag::load(&self.lasts, key))?;
+        let bag = entry(&mut self.cached, key, || Bag::load(&mut self.stores, key))?;
         let mut next: Option<Vec<u8>> = None;
         loop {
-            let (upper, page) = bag.page(&self.pages, key, next.as_deref().unwrap_or(from))?;
+            let (upper, page) = bag.page(&mut self.stores, key, next.as_deref().unwrap_or(from))?;
             let is_whole = from.is_empty() || next.is_some();
             let (Ok(first) | Err(first)) = if is_whole { Ok(0) } else { page.search(from) };
             if !page.walk(first, &mut self.scratch, &mut visit)? {
@@ -150,24 +181,25 @@ impl Bags {
                 .map(|cached| *cached)
                 .collect::<Vec<_>>();
             for (upper, page) in empty.into_iter().rev() {
-                let (_, next) = bag.page(&self.pages, key, &upper)?;
+                let (_, next) = bag.page(&mut self.stores, key, &upper)?;
                 next.lower = page.lower;
                 next.is_changed = true;
                 removed.extend(page.is_stored.then(|| [&key[..], &upper].concat()));
             }
         }
-        removed.into_iter().try_for_each(|name| self.pages.delete(name))?;
+        removed.into_iter().try_for_each(|name| self.stores.pages.delete(name))?;
+        self.stores.read_bytes = 0;
         let mut added = 0;
         for (key, Bag { last, earlier, .. }) in self.cached.drain(..) {
             for (upper, page) in earlier.iter().map(Box::as_ref).filter(|(_, page)| page.is_changed) {
-                self.pages.put([&key[..], upper].concat(), Bytes(page.to_bytes()))?;
+                self.stores.pages.put([&key[..], upper].concat(), Bytes(page.to_bytes()))?;
             }
             let exists = !last.is_empty() || !last.lower.is_empty();
             added += i64::from(exists) - i64::from(last.is_stored);
             if exists && last.is_changed {
-                self.lasts.put(key, Bytes(last.to_bytes()))?;
+                self.stores.lasts.put(key, Bytes(last.to_bytes()))?;
             } else if !exists && last.is_stored {
-                self.lasts.delete(key)?;
+                self.stores.lasts.delete(key)?;
             }
         }
         Ok(added)

@@ -24,7 +24,7 @@ pub(crate) struct Table {
     timers: Timers,
     rows: State<Row>,
     groups: State<Group>,
-    ranks: Ranks,
+    pub(crate) ranks: Ranks,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

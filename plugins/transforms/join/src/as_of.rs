@@ -6,6 +6,7 @@
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 use record_gate::{Held, Waiting, order_of};
+use row_bags::SortedRows;
 use table_rows::shuffle::{Change, Envelopes};
 use table_rows::{MadeWith, STEP_BYTES, STEP_ROWS, WORK, changed, check_whole, prefix_of};
 
@@ -26,7 +27,7 @@ pub(crate) struct AsOf {
     waiting: Waiting,
     envelopes: Envelopes,
     /// By key, the latest first, as [`Written::stored`] texts.
-    versions: State<Bytes>,
+    versions: SortedRows<Bytes>,
     /// By version and origin, the last place of the records that had a number. By version and `!`, the lane of those that
     /// have lost their origin, or nothing if they have several.
     places: State<Bytes>,
@@ -42,7 +43,7 @@ impl AsOf {
             plan,
             waiting: Waiting::open()?,
             envelopes: Envelopes::new()?,
-            versions: State::open("versions")?,
+            versions: SortedRows::open("versions")?,
             places: State::open("places")?,
             answered: State::open("answered")?,
             timers: Timers::open()?,
@@ -50,6 +51,15 @@ impl AsOf {
     }
 
     pub(crate) fn record(&mut self, record: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        let outcome = self.handle(record, out);
+        self.versions.end_record(outcome)
+    }
+
+    pub(crate) fn end_call(&mut self) -> Result<()> {
+        self.versions.end_call()
+    }
+
+    fn handle(&mut self, record: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
         self.made_with.check("another `as_of`")?;
         match record.timer().and(record.key()) {
             Some(WAKE) => return self.timers.set(Clock::Event, WORK, 0),
@@ -71,16 +81,15 @@ impl AsOf {
                 let value = value.filter(|_| Change::of(record, &self.envelopes).exists);
                 value.iter().try_for_each(|json| check_whole(json.text()))?;
                 let (prefix, written) = (prefix_of(key), Written::of(record));
-                let version =
-                    [&prefix, place_of(at).as_bytes(), written.spelling().unwrap_or_default()].concat();
-                if self.is_replaced(&version, record)?
+                let place = [place_of(at).as_bytes(), written.spelling().unwrap_or_default()].concat();
+                if self.is_replaced([&prefix, &place], record)?
                     || (self.answered.get(&prefix)? >= Some(at) && !self.plan.takes_late(at)?)
                 {
                     return Ok(());
                 }
                 let value = value.as_ref().map_or(DELETED, Json::text);
-                self.check_tie(&version, record, value)?;
-                self.versions.put(version, Bytes::from(&*written.without_key().stored(value)))
+                self.check_tie([&prefix, &place], record, value)?;
+                self.versions.put(&prefix, &place, Bytes::from(&*written.without_key().stored(value)))
             }
             None if !is_main && Change::of(record, &self.envelopes).is_truncate => Err(Error::stop(
                 "`as_of` can't follow a TRUNCATE: filter it out, to keep the versions before it",
@@ -90,23 +99,23 @@ impl AsOf {
     }
 
     /// Notes the place of a version. Returns true if a later record of its origin, with the same time, has overtaken it.
-    fn is_replaced(&mut self, version: &[u8], record: &Record<'_>) -> Result<bool> {
+    fn is_replaced(&mut self, [prefix, place]: [&[u8]; 2], record: &Record<'_>) -> Result<bool> {
         let Some(order) = order_of(record) else { return Ok(false) };
-        let (origin, place) = order.split_at(order.iter().position(|byte| *byte == b' ').unwrap_or(0));
-        let key = [version, origin].concat();
-        if self.places.get(&key)?.is_some_and(|last| last.0.as_slice() > place) {
+        let (origin, number) = order.split_at(order.iter().position(|byte| *byte == b' ').unwrap_or(0));
+        let key = [prefix, place, origin].concat();
+        if self.places.get(&key)?.is_some_and(|last| last.0.as_slice() > number) {
             return Ok(true);
         }
-        self.places.put(key, Bytes(place.to_vec())).map(|()| false)
+        self.places.put(key, Bytes(number.to_vec())).map(|()| false)
     }
 
     /// Stops if a version differs from another one with its time, and their order is lost.
-    fn check_tie(&mut self, version: &[u8], record: &Record<'_>, value: &str) -> Result<()> {
+    fn check_tie(&mut self, [prefix, place]: [&[u8]; 2], record: &Record<'_>, value: &str) -> Result<()> {
         let Some(lane) = order_of(record).and_then(record_gate::lost_lane) else { return Ok(()) };
-        let key = [version, b"!"].concat();
+        let key = [prefix, place, b"!"].concat();
         let has_one_lane = self.places.get(&key)?.is_none_or(|known| known.0 == lane);
         if !has_one_lane {
-            let stored = self.versions.get(version)?.unwrap_or_else(|| DELETED.into());
+            let stored = self.versions.get(prefix, place)?.unwrap_or_else(|| DELETED.into());
             if Written::split(&stored).1 != value.as_bytes() {
                 return Err(record_gate::lost_tie(record.timestamp()));
             }
@@ -118,6 +127,8 @@ impl AsOf {
         let waits_from =
             self.timers.event_time()?.map_or(0, |now| now.saturating_sub(self.plan.wait_ms).max(0));
         let (due, next) = self.waiting.before(waits_from, STEP_ROWS, STEP_BYTES)?;
+        self.versions.prefetch(due.iter().map(Held::group))?;
+        self.answered.prefetch_keys(due.iter().map(Held::group))?;
         for mut held in due {
             if out.bytes() >= STEP_BYTES {
                 return self.timers.set(Clock::Event, WORK, 0);
@@ -146,16 +157,13 @@ impl AsOf {
             return Ok(DELETED.into());
         }
         self.answered.update(prefix, |latest| held.at.max(latest.unwrap_or(0)))?;
-        for version in
-            self.versions.range([prefix, place_of(held.at).as_bytes()].concat(), [prefix, b"!"].concat())?
-        {
-            let (_, stored) = version?;
+        let mut partner = None;
+        self.versions.walk(prefix, place_of(held.at).as_bytes(), |_, stored| {
             let (written, value) = Written::split(&stored);
-            if own.equals(written) {
-                return Ok(value.to_vec());
-            }
-        }
-        Ok(DELETED.into())
+            partner = own.equals(written).then(|| value.to_vec());
+            Ok(partner.is_none())
+        })?;
+        Ok(partner.unwrap_or_else(|| DELETED.into()))
     }
 }
 

@@ -106,6 +106,14 @@ impl Transform for Join {
             Self::Tables(join) => join.record(&record, out),
         }
     }
+
+    fn end_batch<'a>(&mut self, _: impl Iterator<Item = Record<'a>>, _: &mut Output<'_>) -> Result<()> {
+        match self {
+            Self::Window(_) => Ok(()),
+            Self::AsOf(join) => join.end_call(),
+            Self::Tables(join) => join.end_call(),
+        }
+    }
 }
 
 #[cfg(test)]

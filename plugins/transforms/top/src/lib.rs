@@ -18,6 +18,7 @@ use millstream_sdk::state::{Bytes, Value as _};
 use millstream_sdk::{Expected, JsonFields, JsonObject};
 use order::Criterion;
 use record_identity::{By, Types, canonical, first_bits, key_part, sha256};
+use row_bags::SortedRows;
 use serde::{Deserialize, Serialize};
 use table_rows::shuffle::{Change, Envelopes};
 use table_rows::{
@@ -58,7 +59,7 @@ struct Top {
     made_with: MadeWith,
     types: Option<Types>,
     /// The values, by the prefix of their group and their place.
-    sorted: State<Bytes>,
+    sorted: SortedRows<Bytes>,
     /// The rows of a table, by their keys.
     rows: State<Row>,
     groups: State<Group>,
@@ -92,10 +93,21 @@ struct Group {
 #[derive(Clone, Serialize, Deserialize)]
 struct Pass {
     ranks: usize,
-    /// The key in `sorted` at which it continues.
+    /// The prefix of the group, and the place at which it continues.
     next: Vec<u8>,
     /// True if rows have changed meanwhile. It still goes to the end, so that a busy first row does not hold up the last one.
     must_repeat: bool,
+}
+
+/// The next rows of a group.
+#[derive(Default)]
+struct Next {
+    /// The places and the values of those that have a rank.
+    ranked: Vec<(Vec<u8>, Bytes)>,
+    /// The place of the first one for which the call has no room.
+    rest: Option<Vec<u8>>,
+    /// The places of some events behind the last rank.
+    behind: Vec<Vec<u8>>,
 }
 
 #[millstream_sdk::describe]
@@ -141,7 +153,7 @@ impl Transform for Top {
             rank,
             json,
             envelopes: Envelopes::new()?,
-            sorted: State::open("sorted")?,
+            sorted: SortedRows::open("sorted")?,
             rows: State::open(ROWS)?,
             groups: State::open("groups")?,
             outdated: State::open("outdated")?,
@@ -151,6 +163,17 @@ impl Transform for Top {
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
+        let outcome = self.handle(record, out);
+        self.sorted.end_record(outcome)
+    }
+
+    fn end_batch<'a>(&mut self, _: impl Iterator<Item = Record<'a>>, _: &mut Output<'_>) -> Result<()> {
+        self.sorted.end_call()
+    }
+}
+
+impl Top {
+    fn handle(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         self.made_with.check("another `by`, `order`, `limit` or `as`")?;
         if record.timer().is_some() {
             return self.work(&record, out);
@@ -173,9 +196,7 @@ impl Transform for Top {
             }
         }
     }
-}
 
-impl Top {
     /// Adds the row of a table, or without `key` an event.
     fn add(&mut self, record: &Record<'_>, key: Option<&[u8]>, origin: Origin) -> Result<()> {
         let value = record.json_object()?.to_string();
@@ -207,7 +228,7 @@ impl Top {
         }
         // No event moves up later.
         if self.touch(&name, &place, origin.at)? || key.is_some() {
-            self.sorted.put(sorted_key(name.as_bytes(), &place), Bytes(value.into_bytes()))?;
+            self.sorted.put(&prefix_of(name.as_bytes()), &place, Bytes(value.into_bytes()))?;
         }
         key.map_or(Ok(()), |key| self.rows.put(key, Row { origin, group: name, place }))
     }
@@ -215,7 +236,7 @@ impl Top {
     fn delete(&mut self, key: &[u8], at: i64) -> Result<()> {
         let Some(Row { group, place, .. }) = self.rows.get(key)? else { return Ok(()) };
         self.touch(&group, &place, at)?;
-        self.sorted.delete(sorted_key(group.as_bytes(), &place))?;
+        self.sorted.delete(&prefix_of(group.as_bytes()), &place)?;
         self.rows.delete(key)
     }
 
@@ -263,21 +284,19 @@ impl Top {
         let Pass { ranks, next, must_repeat } =
             group.pass.take().unwrap_or_else(|| Pass { ranks: 0, next: prefix.clone(), must_repeat: false });
         group.written.truncate(ranks);
-        // A prefix ends with an ASCII character.
-        let mut end = prefix.clone();
-        end[prefix.len() - 1] += 1;
-        let mut entries = self.sorted.range(next, end)?.fuse();
+        let Next { ranked, mut rest, behind } =
+            self.read_next((&prefix, &next[prefix.len()..]), self.limit - ranks, group.is_of_table, bytes)?;
+        let mut ranked = ranked.into_iter();
         for rank in ranks + 1..=self.limit {
-            let (mut place, value) = entries.next().transpose()?.unzip();
-            if let Some(next) = place.take_if(|_| *bytes >= STEP_BYTES) {
+            let (place, value) = ranked.next().unzip();
+            if let Some(place) = rest.take_if(|_| place.is_none()) {
                 // The group stays outdated, and the next call continues here.
                 group.written.extend(before.iter().skip(rank - 1));
-                let pass = Some(Pass { ranks: rank - 1, next, must_repeat });
+                let pass = Some(Pass { ranks: rank - 1, next: [prefix, place].concat(), must_repeat });
                 return self.groups.put(name, Group { last: None, pass, ..group }).map(|()| 0);
             }
-            *bytes += value.as_ref().map_or(0, |value| value.len());
             let hash = value.as_ref().map(|value| first_bits(&sha256([&value[..]])));
-            group.last = place.map(|place| place[prefix.len()..].to_vec());
+            group.last = place;
             group.written.extend(hash);
             if hash.as_ref() == before.get(rank - 1) {
                 continue;
@@ -299,9 +318,7 @@ impl Top {
             row.set(&self.rank, &rank)?;
             output.header(RANK_HEADER, number).value(row.to_string()).emit()?;
         }
-        let behind = entries.take(if group.is_of_table { 0 } else { STEP_ROWS }).map(|entry| Ok(entry?.0));
-        let behind = behind.collect::<Result<Vec<_>>>()?;
-        behind.iter().try_for_each(|key| self.sorted.delete(key))?;
+        behind.iter().try_for_each(|place| self.sorted.delete(&prefix, place))?;
         if behind.len() < STEP_ROWS && !must_repeat {
             self.outdated.delete(name)?;
         }
@@ -313,10 +330,32 @@ impl Top {
         }
         Ok(behind.len())
     }
-}
 
-fn sorted_key(group: &[u8], place: &[u8]) -> Vec<u8> {
-    [&prefix_of(group), place].concat()
+    /// Reads the rows of so many ranks, as far as the call has room for their `bytes`.
+    fn read_next(
+        &mut self,
+        (prefix, from): (&[u8], &[u8]),
+        ranks: usize,
+        is_of_table: bool,
+        bytes: &mut usize,
+    ) -> Result<Next> {
+        let mut next = Next::default();
+        self.sorted.walk(prefix, from, |place, value| {
+            if next.ranked.len() == ranks {
+                next.behind.push(place.to_vec());
+                return Ok(next.behind.len() < STEP_ROWS);
+            }
+            if *bytes >= STEP_BYTES {
+                next.rest = Some(place.to_vec());
+                return Ok(false);
+            }
+            *bytes += value.len();
+            next.ranked.push((place.to_vec(), value));
+            // The rows of a table stay, because they can move up.
+            Ok(!is_of_table || next.ranked.len() < ranks)
+        })?;
+        Ok(next)
+    }
 }
 
 #[cfg(test)]
