@@ -117,6 +117,23 @@ def test_readers_of_composite_keys_find_both_spellings_or_are_refused(node):
     assert done.returncode != 0 and 'write "edition: 2"' in done.stdout + done.stderr, done
 
 
+def test_a_warning_about_a_result_is_an_error_until_the_file_decides(node):
+    columns = {"columns": "id bigint PRIMARY KEY, n bigint"}
+    topics = {"d.events": columns | {"kind": "events"}, "d.plain": columns, "d.out": {}}
+    topics |= dict.fromkeys(["d.rows", "d.copy"], columns | {"config": {"cleanup.policy": "compact"}})
+    as_of = 'SELECT r.n FROM "d.events" e JOIN "d.rows" FOR SYSTEM_TIME AS OF e._timestamp AS r ON r.id = e.id'
+    for stage, reason, decision in (
+        ({"sql": as_of}, "that compaction has removed", {"d.rows": "table"}),
+        ({"sql": 'SELECT sum(n) FROM "d.plain"'}, "counts as a new row", "events"),
+        (builtin("rekey", by="n") | {"from": "d.rows", "to": "d.copy"}, "rows that are outdated", "events"),
+    ):
+        for edition, read, is_valid in ((1, {}, True), (2, {}, False), (2, {"read": decision}, True)):
+            stages = {"s": {"to": "d.out"} | stage | read}
+            file = node.write({"pipeline": "d", "edition": edition, "topics": topics, "stages": stages})
+            done = node.attempt("validate", file)
+            assert (done.returncode == 0, reason in done.stdout + done.stderr) == (is_valid, not read), done
+
+
 def main():
     tests = [test for name, test in globals().items() if name.startswith("test_")]
     for platform in chosen_platforms():

@@ -29,6 +29,13 @@ impl Problems {
         self.add(Severity::Warning, place, message.into(), remedy);
     }
 
+    /// Reports that a result can be wrong, unless the file says how it is meant. The first edition only gets a warning,
+    /// because release 0.4 ran such files, and some of them are right.
+    pub(super) fn doubt(&mut self, edition: u8, place: Place, message: String, remedy: String) {
+        let severity = if edition == 1 { Severity::Warning } else { Severity::Error };
+        self.add(severity, place, message, Some(remedy));
+    }
+
     pub fn error_count(&self) -> usize {
         self.list.iter().filter(|problem| problem.severity == Severity::Error).count()
     }

@@ -16,7 +16,7 @@ use self::inserts::{Checks, find_checks};
 pub(super) use self::origins::foreign_origins;
 use self::plain_rows::{spare_changes, with_row_filters};
 pub(super) use self::sql::query_input;
-use super::super::problem::Problems;
+use super::super::problem::{Place, Problems};
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition, builtin_of};
 use super::edge::{Edge, maps_rows, may_drop};
 use super::optional_state::lacking_field;
@@ -117,10 +117,11 @@ pub(super) fn lineage<'a>(spec: &'a PipelineSpec, part: &'a StageDefinition) -> 
 
 /// True if a plugin takes each change as an event, although its stage does not ask for that.
 fn makes_events_of_changes(part: &StageDefinition, plugin: &Description, edge: &Edge) -> bool {
-    plugin.takes == Takes::Any
-        && plugin.writes == Some(Kind::Events)
-        && edge.has_changes()
-        && part.reading.stated.is_none()
+    writes_events_for(plugin, edge) && part.reading.stated.is_none()
+}
+
+fn writes_events_for(plugin: &Description, edge: &Edge) -> bool {
+    plugin.takes == Takes::Any && plugin.writes == Some(Kind::Events) && edge.has_changes()
 }
 
 fn sink_keeps_rows(sink: &Description, edge: &Edge) -> bool {
@@ -147,6 +148,10 @@ impl<'a> Planner<'a> {
 
     fn plugins_of(&self, part: &StageDefinition) -> &'a [Description] {
         self.facts.descriptions.get(&part.name).map_or(&[], Vec::as_slice)
+    }
+
+    fn doubt(&mut self, place: Place, message: String, remedy: String) {
+        self.problems.doubt(self.spec.edition, place, message, remedy);
     }
 
     fn label(&self, part: &StageDefinition) -> String {
@@ -231,7 +236,7 @@ impl<'a> Planner<'a> {
                     part.name
                 );
                 let remedy = "read a topic that is not compacted, or accept that with \"read: events\"";
-                self.problems.warning(*place, message, Some(remedy.to_owned()));
+                self.doubt(*place, message, remedy.to_owned());
             }
         }
         let obstacle = self.obstacle(part).map(|obstacle| format!("{} {obstacle}", self.label(part)));
@@ -282,7 +287,7 @@ impl<'a> Planner<'a> {
                         "the totals of stage {:?} keep a row whose update or delete {stage} drops",
                         part.name
                     );
-                    self.problems.warning(used.place, message, Some(choice(stage)));
+                    self.doubt(used.place, message, choice(stage));
                 }
             } else if plugin.joins_tables() {
                 self.refuse_join(part, used, &edge);
@@ -448,6 +453,8 @@ impl<'a> Planner<'a> {
     /// Refuses a plugin that would take updates as new records.
     fn check_events(&mut self, part: &StageDefinition, used: &PluginUse, plugin: &Description, edge: &Edge) {
         let counts_changes = plugin.takes == Takes::Changes && plugin.has_state && edge.is_table();
+        // No join by time can take a pair back, so `read: table` does not help it.
+        let joins_changes = plugin.joins && writes_events_for(plugin, edge);
         if counts_changes && part.reading.stated.is_some() {
             let message = format!(
                 "stage {:?} reads a table, but plugin {:?} takes each change as an event",
@@ -455,13 +462,16 @@ impl<'a> Planner<'a> {
             );
             let remedy = "write \"read: events\"; or configure it for rows, as with \"changes: stop\"";
             self.problems.error(used.place, message, Some(remedy.to_owned()));
-        } else if makes_events_of_changes(part, plugin, edge) || (counts_changes && !edge.is_marked) {
+        } else if makes_events_of_changes(part, plugin, edge)
+            || joins_changes
+            || (counts_changes && !edge.is_marked)
+        {
             let message = format!(
                 "plugin {:?} of stage {:?} takes each change of a table as an event, unless compaction has removed it",
                 used.name, part.name
             );
             let remedy = "if that is meant, write \"read: events\" in this stage".to_owned();
-            self.problems.warning(used.place, message, Some(remedy));
+            self.doubt(used.place, message, remedy);
         }
         if !edge.has_changes() || !matches!(plugin.takes, Takes::Events | Takes::Rows) {
             return;
@@ -479,7 +489,7 @@ impl<'a> Planner<'a> {
             self.lacks_events.insert(part.name.clone());
             self.problems.error(used.place, message, Some(remedy));
         } else if plugin.takes == Takes::Rows && !edge.is_table() {
-            self.problems.warning(used.place, message, Some(remedy));
+            self.doubt(used.place, message, remedy);
         }
     }
 
@@ -487,22 +497,34 @@ impl<'a> Planner<'a> {
         if let Some(stage) = edge.dropped_by.as_ref().filter(|_| sink_keeps_rows(plugin, edge)) {
             let message =
                 format!("sink {:?} can keep rows that are outdated, because {}", sink.name, edge.cause);
-            self.problems.warning(sink.place, message, Some(choice(stage)));
+            let remedy =
+                format!("{}; or accept such rows with \"read: events\" in the sink", deleting(stage));
+            self.doubt(sink.place, message, remedy);
         }
     }
 
-    /// Warns of a compacted copy in which nothing deletes a row that is dropped, or that gets another key or topic.
+    /// Reports a compacted copy in which nothing deletes a row that is dropped, or that gets another key or topic.
     fn check_compacted_outputs(&mut self, part: &StageDefinition, edge: &Edge) {
         let is_copy = part.reading.stated != Some(Kind::Events)
             && self.plugins_of(part).iter().all(|plugin| plugin.writes.is_none() && plugin.groups.is_none());
         // A view names its source in `to`, but does not write it.
         let kept = part.to.iter().find(|(to, _)| writes(part, to) && self.facts.compacted.contains(to));
-        if let Some((topic, place)) = kept.filter(|_| is_copy && edge.kind == Some(Kind::Updates))
-            && part.from.iter().all(|(input, _)| self.topic(input).is_table())
-        {
-            let message = format!("topic {topic} can keep rows that are outdated, because {}", edge.cause);
-            self.problems.warning(*place, message, Some(choice(&self.label(part))));
+        let Some((topic, place)) = kept.filter(|_| is_copy && edge.kind == Some(Kind::Updates)) else {
+            return;
+        };
+        // The first edition takes a copy of updates as meant, like the last window of each group.
+        if self.spec.edition == 1 && !part.from.iter().all(|(input, _)| self.topic(input).is_table()) {
+            return;
         }
+        let message = format!("topic {topic} can keep rows that are outdated, because {}", edge.cause);
+        let remedy = match &edge.dropped_by {
+            Some(stage) => choice(stage),
+            None => {
+                "change that; or write \"read: events\" in this stage, to keep the last record of each key"
+                    .to_owned()
+            }
+        };
+        self.doubt(*place, message, remedy);
     }
 
     /// Warns of sinks that get tombstones which are meant for another reader.

@@ -209,7 +209,10 @@ impl<'a> Queries<'a> {
 
     fn catalog(&mut self, part: &StageDefinition, sql: &SqlStage) -> Option<Catalog> {
         let needs_whole_envelope = self.facts.rules_of(&part.name).is_legacy();
-        let mut catalog = Catalog { needs_whole_envelope, ..Catalog::default() };
+        let compacted =
+            self.facts.compacted.iter().filter(|topic| !sql.read.contains_key(*topic)).cloned().collect();
+        let refuses_doubts = self.spec.edition > 1;
+        let mut catalog = Catalog { needs_whole_envelope, compacted, refuses_doubts, ..Catalog::default() };
         catalog
             .functions
             .extend(self.spec.functions.iter().map(|of| (of.name.clone(), of.signature.clone())));
@@ -223,7 +226,7 @@ impl<'a> Queries<'a> {
                         let message =
                             format!("{topic} has a primary key, but each of its records counts as a new row");
                         let remedy = "give the topic \"kind: table\", or \"kind: events\"".to_owned();
-                        self.problems.warning(*place, message, Some(remedy));
+                        self.problems.doubt(self.spec.edition, *place, message, remedy);
                     }
                     // The versions of a row have the same key.
                     if kind != InputKind::Table {

@@ -18,6 +18,7 @@ fn check(parts: &str, expected: &str) {
         "sum": {"groups": {"fields": ["a"]}, "takes": "rows", "writes": "table", "has_state": true},
         "window": {"groups": "key", "takes": "events", "writes": "events", "has_state": true},
         "pair": {"groups": "key", "writes": "events", "has_state": true},
+        "join": {"groups": "key", "writes": "events", "joins": true, "has_state": true},
         "capture": {"writes": "table", "marks_changes": true},
         "as_of": {"groups": "key", "writes": "events", "versions_of": "rates", "has_state": true},
         "uncounted": {"writes": "events", "state_sets": "n"},
@@ -173,6 +174,41 @@ fn events_stay_events_behind_a_look_up_in_the_versions_of_a_table() {
         );
         check(&format!("stages: {{r: {{from: in, plugin: sum, to: rates}}, {stages}}}"), expected);
     }
+}
+
+#[test]
+fn edition_2_refuses_a_doubt_until_the_file_decides_it() {
+    // `read: ?` is left out, and then stands for `read: events`.
+    for (parts, decisions) in [
+        ("stages: {s: {from: [in, rates], read: ?, plugin: as_of, to: out}, r: {from: rows, to: rates}}", ""),
+        ("stages: {s: {from: rows, read: ?, plugin: tally, to: out}}", ""),
+        ("stages: {s: {from: rows, read: ?, plugin: join, to: out}}", ""),
+        ("stages: {s: {from: rows, read: ?, plugin: move, to: latest}}", ""),
+        (
+            "stages: {f: {from: rows, plugin: drop, to: x}}, sinks: {s: {from: x, read: ?, plugin: upsert}}",
+            "",
+        ),
+        (
+            "stages: {f: {from: in, read: ?, plugin: drop, to: x}, s: {from: x, read: table, plugin: sum, to: y}}",
+            "s regroups",
+        ),
+        (
+            "sources: {c: {plugin: capture, to: in}}, stages: {s: {from: in, read: ?, plugins: [move, sum], to: y}}",
+            "",
+        ),
+    ] {
+        let with = |severity| [decisions, severity].join(", ").trim_start_matches(", ").to_owned();
+        let undecided = parts.replace("read: ?, ", "");
+        check(&undecided, &with("Warning"));
+        check(&format!("edition: 2, {undecided}"), &with("Error"));
+        check(&format!("edition: 2, {}", parts.replace('?', "events")), decisions);
+    }
+    let join = "stages: {s: {from: rows, read: table, plugin: join, to: out}}";
+    check(join, "Warning");
+    check(&format!("edition: 2, {join}"), "Error");
+    let copy = "stages: {a: {from: rows, plugin: move, to: x}, b: {from: x, to: latest}}";
+    check(copy, "");
+    check(&format!("edition: 2, {copy}"), "Error");
 }
 
 #[test]

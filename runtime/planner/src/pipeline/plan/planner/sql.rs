@@ -47,7 +47,7 @@ impl Planner<'_> {
                 self.problems.error(*place, format!("{what} was planned for another kind of {topic}"), None);
             } else if let Some(stage) = edge.filtered_by.as_ref().filter(|_| edge.is_table()) {
                 let message = format!("{what} keeps a row whose update or delete {stage} drops");
-                self.problems.warning(*place, message, Some(choice(stage)));
+                self.doubt(*place, message, choice(stage));
             }
             if let Some(field) = edge.lacks.filter(|field| sql.text.contains(field)) {
                 let message = format!(
