@@ -1,6 +1,6 @@
 //! All that the planner knows beside the text of a query.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use millstream_sql_value::Type;
 use serde::{Deserialize, Serialize};
@@ -16,10 +16,6 @@ pub struct Catalog {
     pub functions: BTreeMap<String, Signature>,
     /// True for a query of release 0.4, which reads an envelope only if it declares `op` and a row, and no other columns.
     pub needs_whole_envelope: bool,
-    /// The inputs that lose their old versions, unless the user has accepted that.
-    pub compacted: BTreeSet<String>,
-    /// True if a query is refused where it would get a warning about its result.
-    pub refuses_doubts: bool,
 }
 
 #[derive(Clone, Debug, Default)]

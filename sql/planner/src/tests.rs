@@ -15,9 +15,9 @@ fn planned(text: &str) -> Result<Query, SqlError> {
     };
     let risk = Signature { takes: parse_columns("x numeric").unwrap().columns, returns: Type::Int4 };
     let catalog = Catalog {
+        needs_whole_envelope: false,
         inputs: inputs(text)?.into_iter().map(input).collect(),
         functions: [("risk".to_owned(), risk)].into(),
-        ..Catalog::default()
     };
     plan(text, &catalog, &Options::default()).map(|(query, _)| query)
 }

@@ -69,20 +69,6 @@ impl Binder<'_> {
                 format!("pass --time {topic}={column} or --time {topic}=_timestamp to `millstream sql`");
             self.warnings.push(SqlError::new(join.place, message).remedy(remedy));
         }
-        if self.catalog.compacted.contains(&scan.topic) {
-            let topic = &scan.topic;
-            let doubt = SqlError::new(
-                join.place,
-                format!("this join misses the versions of {topic} that compaction has removed"),
-            )
-            .remedy(format!(
-                "read a topic that is not compacted, or accept that with \"read: {{{topic}: table}}\""
-            ));
-            if self.catalog.refuses_doubts {
-                return Err(doubt);
-            }
-            self.warnings.push(doubt);
-        }
         scan.time = scan.time.take().or(timestamp.map(|(id, _)| Expr::Column(*id)));
         scan.has_versions = true;
         let Some(Expr::Column(version)) = scan.time else {
