@@ -4,8 +4,8 @@
 //! to themselves until they are flushed, so the SDK can't roll those of a rejected record back. This module does.
 //!
 //! Until release 0.4, each row was an entry of its own, whose key was the group and the place. A partition that has such
-//! *flat* rows keeps that layout until its last row leaves, or it is rebuilt. So no migration holds up a stage, and the
-//! plugin of 0.4 can still be rolled back to.
+//! *flat* rows keeps that layout until its last row leaves, or it is rebuilt. So no migration holds up a stage. Once a
+//! partition has bags, the plugin of 0.4 refuses the state.
 //!
 //! **Invariant**: a partition never has rows in both layouts. A call chooses one at its beginning, and it chooses bags only if
 //! there is no flat row.
@@ -132,6 +132,22 @@ impl<T: Value> SortedRows<T> {
         Ok(())
     }
 
+    /// Returns up to `count` places of a group from a place on, and keeps none of their values in memory.
+    pub fn places(&mut self, group: &[u8], from: &[u8], count: usize) -> Result<Vec<Vec<u8>>> {
+        let mut places = Vec::new();
+        let mut add = |place: &[u8]| {
+            places.push(place.to_vec());
+            Ok(places.len() < count)
+        };
+        if self.is_flat()? {
+            self.walk(group, from, |place, _| add(place))?;
+        } else {
+            self.bags.walk(group, from, |entry| add(entry.member))?;
+        }
+        places.truncate(count);
+        Ok(places)
+    }
+
     /// Returns the first row of a group from a place on.
     pub fn first(&mut self, group: &[u8], from: &[u8]) -> Result<Option<T>> {
         let mut first = None;
@@ -155,12 +171,13 @@ impl<T: Value> SortedRows<T> {
         if self.call != Some(self.flat.call_number()) {
             return outcome;
         }
-        // A rejection would let the call continue, and the SDK would take back a flush with the changes of earlier records.
+        // A flush also writes the changes of earlier records. If its failure were a rejection, the SDK would roll them back.
         let stop = |error: Error| Error::stop(error.reason());
         if outcome.is_err() {
             self.roll_back().map_err(stop)?;
         } else if self.bags.read_bytes() > READ_BYTES_MAX {
             self.bags.flush().map_err(stop)?;
+            self.large.write_after_record();
         }
         self.forget_changes();
         outcome

@@ -99,17 +99,6 @@ struct Pass {
     must_repeat: bool,
 }
 
-/// The next rows of a group.
-#[derive(Default)]
-struct Next {
-    /// The places and the values of those that have a rank.
-    ranked: Vec<(Vec<u8>, Bytes)>,
-    /// The place of the first one for which the call has no room.
-    rest: Option<Vec<u8>>,
-    /// The places of some events behind the last rank.
-    behind: Vec<Vec<u8>>,
-}
-
 #[millstream_sdk::describe]
 fn description(config: Config) -> Result<Description> {
     Ok(Description {
@@ -284,8 +273,16 @@ impl Top {
         let Pass { ranks, next, must_repeat } =
             group.pass.take().unwrap_or_else(|| Pass { ranks: 0, next: prefix.clone(), must_repeat: false });
         group.written.truncate(ranks);
-        let Next { ranked, mut rest, behind } =
-            self.read_next((&prefix, &next[prefix.len()..]), self.limit - ranks, group.is_of_table, bytes)?;
+        let (mut ranked, mut rest) = (Vec::new(), None);
+        self.sorted.walk(&prefix, &next[prefix.len()..], |place, value| {
+            if *bytes >= STEP_BYTES {
+                rest = Some(place.to_vec());
+                return Ok(false);
+            }
+            *bytes += value.len();
+            ranked.push((place.to_vec(), value));
+            Ok(ranks + ranked.len() < self.limit)
+        })?;
         let mut ranked = ranked.into_iter();
         for rank in ranks + 1..=self.limit {
             let (place, value) = ranked.next().unzip();
@@ -318,6 +315,13 @@ impl Top {
             row.set(&self.rank, &rank)?;
             output.header(RANK_HEADER, number).value(row.to_string()).emit()?;
         }
+        let behind = match &group.last {
+            // The rows of a table stay, because they can move up.
+            Some(last) if !group.is_of_table => {
+                self.sorted.places(&prefix, &[last, &[0][..]].concat(), STEP_ROWS)?
+            }
+            _ => Vec::new(),
+        };
         behind.iter().try_for_each(|place| self.sorted.delete(&prefix, place))?;
         if behind.len() < STEP_ROWS && !must_repeat {
             self.outdated.delete(name)?;
@@ -329,32 +333,6 @@ impl Top {
             self.groups.put(name, group)?
         }
         Ok(behind.len())
-    }
-
-    /// Reads the rows of so many ranks, as far as the call has room for their `bytes`.
-    fn read_next(
-        &mut self,
-        (prefix, from): (&[u8], &[u8]),
-        ranks: usize,
-        is_of_table: bool,
-        bytes: &mut usize,
-    ) -> Result<Next> {
-        let mut next = Next::default();
-        self.sorted.walk(prefix, from, |place, value| {
-            if next.ranked.len() == ranks {
-                next.behind.push(place.to_vec());
-                return Ok(next.behind.len() < STEP_ROWS);
-            }
-            if *bytes >= STEP_BYTES {
-                next.rest = Some(place.to_vec());
-                return Ok(false);
-            }
-            *bytes += value.len();
-            next.ranked.push((place.to_vec(), value));
-            // The rows of a table stay, because they can move up.
-            Ok(!is_of_table || next.ranked.len() < ranks)
-        })?;
-        Ok(next)
     }
 }
 

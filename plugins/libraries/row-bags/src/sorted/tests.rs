@@ -10,8 +10,8 @@ use super::SortedRows;
 
 const GROUPS: [&str; 3] = ["a/", "b/", "c/"];
 
-/// Runs the lines of a record: `put GROUP PLACE VALUE`, `delete GROUP PLACE`, `get GROUP PLACE`, `walk GROUP PLACE`, `reject`
-/// and `stop`.
+/// Runs the lines of a record: `put GROUP PLACE VALUE`, `delete GROUP PLACE`, `get GROUP PLACE`, `walk GROUP PLACE`,
+/// `places GROUP PLACE`, `reject` and `stop`.
 struct Script(SortedRows<Bytes>);
 
 impl Script {
@@ -26,6 +26,7 @@ impl Script {
                     found.push([place, &value].concat());
                     Ok(found.len() < 30)
                 })?,
+                [b"places", group, from] => found = self.0.places(group, from, 5)?,
                 [b"reject"] => return Err(Error::reject("as asked")),
                 _ => return Err(Error::stop("as asked")),
             }
@@ -80,7 +81,7 @@ fn draw_line(
 ) -> String {
     let (group, place) = (GROUPS[below(3).min(below(3))], format!("{:03}", below(200)));
     let key = format!("{group}{place}");
-    match below(8) {
+    match below(9) {
         0..4 => {
             let value = format!("{}{}", below(1000), "x".repeat([0, 30, 30, 300, 1021, 3000][below(6)]));
             model.insert(key, value.clone());
@@ -93,6 +94,12 @@ fn draw_line(
         6 => {
             expected.extend(model.get(&key).cloned());
             format!("get {group} {place}")
+        }
+        7 => {
+            expected.extend(
+                model.range(key..).map_while(|(key, _)| Some(key.strip_prefix(group)?.to_owned())).take(5),
+            );
+            format!("places {group} {place}")
         }
         _ => {
             let rows = model
