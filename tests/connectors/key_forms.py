@@ -278,7 +278,7 @@ def test_a_lookup_by_key_finds_a_whole_number_with_a_fraction(node):
 
 
 # A field, and the producer's key among these that it equals.
-SPELLED = [(1.1, "1.10"), ("1.1", None), ("1.10", "1.10"), (12.0, "12.0"), ("12", None), (100, "1e2"), ("1e2", "1e2")]
+SPELLED = [(1.1, "1.10"), ("1.1", None), ("1.10", "1.10"), (12.0, "12.0"), ("12", None), (1e16, "1e+16"), ("1e2", "1e2")]
 SPELLED += [(7, "7"), ("7", "7"), ("7.0", None), (8, None), ("008", "008")]
 
 
@@ -291,7 +291,7 @@ def test_the_by_of_a_stage_keeps_the_type_of_its_field(node):
     look = {"tables": {"t": "@t"}}
     stages = {
         "config": builtin("enrich", table="t", by="k") | look,
-        "stage": builtin("enrich", table="t") | look | {"by": "k"},
+        "stage": {"plugins": [builtin("jq", program="."), builtin("enrich", table="t")], "by": "k"} | look,
         "within": by_time("in", "t", ("k", "$key"), within="1h", unmatched="a"),
         "as_of": by_time("in", "t", ("k", "$key"), as_of="b", unmatched="a"),
         "of_fields": by_time("late", "in", ("$key", "k"), as_of="b"),
@@ -311,9 +311,10 @@ def test_the_by_of_a_stage_keeps_the_type_of_its_field(node):
             equal((stage, expected), (stage, {row["n"]: row["t"] for _, row in results(node, f"{name}.{stage}")}))
         for stage in ("within", "as_of"):
             found = sorted((row["a"]["n"], row["b"], key) for key, row in results(node, f"{name}.{stage}"))
-            shown = [json.dumps(k).strip('"') if k != 12 else "12" for k, _ in SPELLED]
+            shown = [k if isinstance(k, str) else str(int(k) if k % 1 == 0 else k) for k, _ in SPELLED]
             equal((stage, [(n, key, shown[n]) for n, key in expected.items()]), (stage, found))
-        latest = {key: n for n, key in expected.items() if key}
+        # The text "12" has replaced the version of the number.
+        latest = {key: n for n, key in expected.items() if key not in (None, "12.0")}
         equal(latest, {key: row["b"]["n"] for key, row in results(node, f"{name}.of_fields")})
         for stage in stages:
             assert_no_shuffle_headers(node, f"{name}.{stage}")

@@ -35,7 +35,7 @@ use crate::outputs::{OutputRecord, Transformed};
 use crate::plugin::{
     CallUsage, Instance, InstanceConfig, InstanceUsage, Plugin, PluginError, StartError, VersionUsage,
 };
-use crate::stage::output::repartition::remove_number_marks;
+use crate::stage::output::repartition::pass_number_marks;
 use crate::stage::{Numbering, REPARTITION_PREFIX, has_bit};
 use crate::state::{
     Admission, KeyCheck, KeyPlaces, PartitionState, StageStates, StateCall, StateChanges, StateError,
@@ -439,8 +439,9 @@ impl Chain {
             if let Some(arguments) = &arguments {
                 link.out = functions::results(current, arguments, &link.out);
             }
-            if link.description.looks_up.is_some() && input.topic.starts_with(REPARTITION_PREFIX) {
-                remove_number_marks(current, &mut link.out);
+            // A join removes the marks itself, because its timers write records of earlier calls.
+            if !link.description.joins && input.topic.starts_with(REPARTITION_PREFIX) {
+                pass_number_marks(current, link.description.looks_up.is_some(), &mut link.out);
             }
             link.deleter.complete(current, &mut link.out).map_err(stop)?;
             link.mark_rejected(current, &self.topics, &self.clock).await.map_err(|error| (index, error))?;

@@ -3,6 +3,8 @@
 //! A record waits until event time has passed it, so that all earlier versions have arrived. Versions are never deleted,
 //! so a record of any age gets the right one.
 
+use std::collections::BTreeSet;
+
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 use record_gate::{Held, Waiting, order_of};
@@ -26,8 +28,10 @@ pub(crate) struct AsOf {
     made_with: MadeWith,
     waiting: Waiting,
     envelopes: Envelopes,
-    /// By key, the latest first, as [`Written::stored`] texts.
+    /// By key as it is spelled, the latest first, as [`Written::stored`] texts.
     versions: SortedRows<Bytes>,
+    /// By a key like `1.1`, its other spellings that have versions, like `1.10`.
+    spellings: State<BTreeSet<Vec<u8>>>,
     /// By version and origin, the last place of the records that had a number. By version and `!`, the lane of those that
     /// have lost their origin, or nothing if they have several.
     places: State<Bytes>,
@@ -37,13 +41,14 @@ pub(crate) struct AsOf {
 }
 
 impl AsOf {
-    pub(crate) fn open(plan: Plan) -> Result<Self> {
+    pub(crate) fn open(plan: Plan, versions: SortedRows<Bytes>) -> Result<Self> {
         Ok(Self {
             made_with: MadeWith::open(&plan.sides[1 - plan.main].topic)?,
             plan,
             waiting: Waiting::open()?,
             envelopes: Envelopes::new()?,
-            versions: SortedRows::open("versions")?,
+            versions,
+            spellings: State::open("spellings")?,
             places: State::open("places")?,
             answered: State::open("answered")?,
             timers: Timers::open()?,
@@ -80,22 +85,31 @@ impl AsOf {
             Some(key) if !is_main => {
                 let value = value.filter(|_| Change::of(record, &self.envelopes).exists);
                 value.iter().try_for_each(|json| check_whole(json.text()))?;
-                let (prefix, written) = (prefix_of(key), Written::of(record));
-                let place = [place_of(at).as_bytes(), written.spelling().unwrap_or_default()].concat();
-                if self.is_replaced([&prefix, &place], record)?
-                    || (self.answered.get(&prefix)? >= Some(at) && !self.plan.takes_late(at)?)
-                {
-                    return Ok(());
-                }
-                let value = value.as_ref().map_or(DELETED, Json::text);
-                self.check_tie([&prefix, &place], record, value)?;
-                self.versions.put(&prefix, &place, Bytes::from(&*written.without_key().stored(value)))
+                self.add_version(record, key, value.as_ref().map_or(DELETED, Json::text))
             }
             None if !is_main && Change::of(record, &self.envelopes).is_truncate => Err(Error::stop(
                 "`as_of` can't follow a TRUNCATE: filter it out, to keep the versions before it",
             )),
             _ => metrics::counter(IGNORED_RECORDS, 1),
         }
+    }
+
+    fn add_version(&mut self, record: &Record<'_>, key: &[u8], value: &str) -> Result<()> {
+        let (written, at) = (Written::of(record), record.timestamp());
+        let (prefix, place) = (prefix_of(written.spelling().unwrap_or(key)), place_of(at));
+        if self.is_replaced([&prefix, &place], record)?
+            || (self.answered.get(prefix_of(key))? >= Some(at) && !self.plan.takes_late(at)?)
+        {
+            return Ok(());
+        }
+        self.check_tie([&prefix, &place], record, value)?;
+        if let Some(spelling) = written.spelling() {
+            let mut known = self.spellings.get(prefix_of(key))?.unwrap_or_default();
+            if known.insert(spelling.to_vec()) {
+                self.spellings.put(prefix_of(key), known)?;
+            }
+        }
+        self.versions.put(&prefix, &place, Bytes::from(&*written.without_key().stored(value)))
     }
 
     /// Notes the place of a version. Returns true if a later record of its origin, with the same time, has overtaken it.
@@ -150,24 +164,37 @@ impl AsOf {
         }
     }
 
-    /// Returns the JSON of a record's partner. For a number, all its spellings are one row.
+    /// Returns the JSON of a record's partner. As in a lookup, the row with the record's own spelling comes first.
     fn version_for(&mut self, held: &Held, own: Written<'_>) -> Result<Vec<u8>> {
-        let prefix = held.group();
-        if prefix.is_empty() {
+        let shortest = held.group();
+        if shortest.is_empty() {
             return Ok(DELETED.into());
         }
-        self.answered.update(prefix, |latest| held.at.max(latest.unwrap_or(0)))?;
-        let mut partner = None;
-        self.versions.walk(prefix, place_of(held.at).as_bytes(), |_, stored| {
-            let (written, value) = Written::split(&stored);
-            partner = own.equals(written).then(|| value.to_vec());
-            Ok(partner.is_none())
-        })?;
-        Ok(partner.unwrap_or_else(|| DELETED.into()))
+        self.answered.update(shortest, |latest| held.at.max(latest.unwrap_or(0)))?;
+        for prefix in own.spelling().map(prefix_of).as_deref().into_iter().chain([shortest]) {
+            if let Some(partner) = self.partner_in(prefix, held.at, own)? {
+                return Ok(partner);
+            }
+        }
+        if own.is_number() {
+            for spelling in self.spellings.get(shortest)?.unwrap_or_default() {
+                if let Some(partner) = self.partner_in(&prefix_of(&spelling), held.at, own)? {
+                    return Ok(partner);
+                }
+            }
+        }
+        Ok(DELETED.into())
+    }
+
+    /// Returns the version that one spelling of a key had at a time, if that equals the record's key and is no delete.
+    fn partner_in(&mut self, prefix: &[u8], at: i64, own: Written<'_>) -> Result<Option<Vec<u8>>> {
+        let Some(stored) = self.versions.first(prefix, &place_of(at))? else { return Ok(None) };
+        let (written, value) = Written::split(&stored);
+        Ok((own.equals(written) && value != DELETED.as_bytes()).then(|| value.to_vec()))
     }
 }
 
 /// Returns the place of a time among the versions of a key.
-fn place_of(at: i64) -> String {
-    format!(" {:016x}", !at)
+fn place_of(at: i64) -> Vec<u8> {
+    format!(" {:016x}", !at).into_bytes()
 }

@@ -63,7 +63,7 @@ struct Row {
 type Cause<'a> = (&'a Record<'a>, i64);
 
 impl Tables {
-    pub(crate) fn open(plan: Plan, by: &[String]) -> Result<Self> {
+    pub(crate) fn open(plan: Plan, by: &[String], references: SortedRows<()>) -> Result<Self> {
         let mut fields = JsonFields::default();
         let sides = plan.sides.each_ref().map(|side| (&side.topic, &side.name, side.writes_unmatched));
         let field = |path: &String| Ok((fields.add(path).map_err(Error::stop)?, Expected::field(path)));
@@ -76,7 +76,7 @@ impl Tables {
             rows: [State::open(STORES[MAIN])?, State::open(STORES[OTHER])?],
             truncates: [Truncates::open(STORES[MAIN])?, Truncates::open(STORES[OTHER])?],
             padded: State::open("padded")?,
-            references: SortedRows::open("references")?,
+            references,
             outdated: State::open("outdated")?,
             written: State::open("written")?,
             postponed: State::open("postponed")?,
@@ -282,12 +282,7 @@ impl Tables {
         }
         let mut room = STEP_ROWS;
         for (prefix, (at, first)) in partners {
-            let mut keys = Vec::new();
-            self.references.walk(&group_of(&prefix), &first, |key, ()| {
-                keys.push(key.to_vec());
-                Ok(keys.len() <= room)
-            })?;
-            for key in keys {
+            for key in self.references.places(&group_of(&prefix), &first, room + 1)? {
                 if room == 0 || out.bytes() >= STEP_BYTES {
                     return self.outdated.put(prefix, (at, key));
                 }

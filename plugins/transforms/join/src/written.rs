@@ -41,7 +41,7 @@ impl<'a> Written<'a> {
         Self::new(|wanted| headers.iter().find(|(name, _)| name == wanted)?.1.as_deref())
     }
 
-    /// Returns it and the value of a [`stored`](Self::stored) text.
+    /// Splits a [`stored`](Self::stored) text into the form of its key and its value.
     pub(crate) fn split(stored: &'a [u8]) -> (Self, &'a [u8]) {
         let mut text = Reader(stored);
         let number = text.bytes(NUMBER_MARK);
@@ -60,7 +60,7 @@ impl<'a> Written<'a> {
         if text.is_empty() { value.into() } else { (text + value).into() }
     }
 
-    /// Returns only what decides on its partners.
+    /// Leaves out the written key, which decides on no partner.
     pub(crate) fn without_key(self) -> Self {
         Self { key: None, ..self }
     }
@@ -70,10 +70,14 @@ impl<'a> Written<'a> {
         self.number.filter(|spelling| !spelling.is_empty())
     }
 
+    /// True if the key was made of a number in a field.
+    pub(crate) fn is_number(self) -> bool {
+        self.number.is_some_and(<[u8]>::is_empty)
+    }
+
     /// True if two records that the shuffle has given one key belong together.
     pub(crate) fn equals(self, other: Written<'_>) -> bool {
-        let is_number = |written: Written<'_>| written.number.is_some_and(<[u8]>::is_empty);
-        is_number(self) || is_number(other) || self.number == other.number
+        self.is_number() || other.is_number() || self.number == other.number
     }
 
     /// Returns the key of a record's result, unless it is that of the shuffle.
@@ -81,7 +85,7 @@ impl<'a> Written<'a> {
         self.key.or(self.spelling())
     }
 
-    /// Does the same for a pair.
+    /// Returns the key of a pair's result, unless it is that of the shuffle.
     pub(crate) fn shared_key(self, other: Written<'_>) -> Option<&'a [u8]> {
         let key = self.key.filter(|_| self.key == other.key);
         key.or(self.spelling().filter(|_| self.number == other.number))

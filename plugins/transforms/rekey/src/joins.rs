@@ -11,12 +11,21 @@ use table_rows::{plain_key, shuffle};
 
 use crate::columns::Columns;
 
+/// What a join is told about the type of a key.
+#[derive(Clone, Copy)]
+pub(crate) enum KeyType {
+    /// Nothing, because it does not compare fields with the keys of producers.
+    Untold,
+    Number,
+    /// A field that is not a number, or the record's own key.
+    Other,
+}
+
 /// Gives a record of a join by time the plain form of its key, which is its own or is made of its fields.
-/// `is_number` is `None` unless the join must tell numbers from texts.
 pub(crate) fn event<'o, 'r>(
     columns: Option<&Columns>,
     (record, key): (&Record<'r>, &[u8]),
-    is_number: Option<bool>,
+    key_type: KeyType,
     mut output: RecordBuilder<'o, 'r>,
 ) -> Result<RecordBuilder<'o, 'r>> {
     let mut keeps_order = true;
@@ -39,19 +48,22 @@ pub(crate) fn event<'o, 'r>(
     if plain != key && keeps_order && !ignores_quotes() {
         output = output.header(WRITTEN_HEADER, key.to_vec());
     }
-    Ok(match is_number {
-        Some(true) => output.header(NUMBER_HEADER, "").key(plain),
+    // Our own stages write each number in its shortest form, so their key `12.0` is a text.
+    let has_producers = columns.is_none_or(|columns| !columns.knows_all());
+    Ok(match key_type {
+        KeyType::Number if has_producers => output.header(NUMBER_HEADER, "").key(plain),
         // All spellings of a number meet under its shortest one, and the join decides which of them are equal.
-        Some(false) if let Some(shortest) = shortened(&plain) => {
+        KeyType::Other if let Some(shortest) = shortened(&plain) => {
             output.header(NUMBER_HEADER, plain).key(shortest)
         }
         _ => output.key(plain),
     })
 }
 
-/// Returns `1.1` for `1.10`, and `None` for a key that is no longer spelling of a number.
+/// Returns `1.1` for `1.10`. Returns `None` for a key that is not a number, or has its shortest form already.
 fn shortened(key: &[u8]) -> Option<String> {
-    if key.iter().all(u8::is_ascii_digit) {
+    // A key like `12e4` is more often a hexadecimal id.
+    if key.iter().all(u8::is_ascii_alphanumeric) {
         return None;
     }
     let shortest = number_in(str::from_utf8(key).ok()?)?.to_string();

@@ -24,6 +24,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use columns::Columns;
+use joins::KeyType;
 use millstream_sdk::description::{CHANGE_HEADER, Description, Keys, NUMBER_HEADER, ROW_HEADER, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{FieldPath, JsonFields, RecordBuilder};
@@ -210,10 +211,13 @@ impl Transform for Rekey {
                         None
                     }
                     Ok(new) if self.is_plain => {
-                        let is_number = new.as_ref().is_some_and(|new| new.is_number);
+                        let key_type = match &new {
+                            _ if !self.marks_numbers => KeyType::Untold,
+                            Some(NewKey { is_number: true, .. }) => KeyType::Number,
+                            _ => KeyType::Other,
+                        };
                         if let Some(key) = new.as_ref().map(|new| new.text.as_bytes()).or(record.key()) {
-                            let is_number = self.marks_numbers.then_some(is_number);
-                            output = joins::event(self.columns.as_ref(), (&record, key), is_number, output)?;
+                            output = joins::event(self.columns.as_ref(), (&record, key), key_type, output)?;
                         }
                         None
                     }

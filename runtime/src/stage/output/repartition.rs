@@ -64,18 +64,21 @@ pub(crate) fn without_row_marks(input: InputBatch) -> InputBatch {
     without_header(&input, ROW_HEADER).map_or(input, |plain| InputBatch { lineage: Vec::new(), ..plain })
 }
 
-/// Removes [`NUMBER_HEADER`] from the outputs of a lookup. The plugin need not know it, and the next one may change the key.
-pub(in crate::stage) fn remove_number_marks(input: &InputBatch, out: &mut Transformed) {
+/// Lets [`NUMBER_HEADER`] pass a plugin as long as the key is unchanged, whatever the plugin does with headers. Behind the
+/// plugin that `has_used` it, it is removed.
+pub(in crate::stage) fn pass_number_marks(input: &InputBatch, has_used: bool, out: &mut Transformed) {
+    const NAME: &[u8] = NUMBER_HEADER.as_bytes();
     if !input.may_have_header(NUMBER_HEADER) {
         return;
     }
     let mut payload = Vec::with_capacity(out.payload.len());
     for output in &mut out.outputs {
-        let unchanged = || input.body(&input.records[output.index as usize]);
-        let (key, value, headers) =
-            parsed(output.body.map_or_else(unchanged, |span| span.of(&out.payload))).fields();
-        let others = headers.filter(|header| header.key != NUMBER_HEADER.as_bytes());
-        output.body = Some(put_body(&mut payload, key, value, others));
+        let before = input.body(&input.records[output.index as usize]);
+        let (key_before, _, headers_before) = parsed(before).fields();
+        let (key, value, headers) = parsed(output.body.map_or(before, |span| span.of(&out.payload))).fields();
+        let mark = headers_before.last_of(NAME).filter(|_| !has_used && key == key_before);
+        let others = headers.filter(|header| header.key != NAME);
+        output.body = Some(put_body(&mut payload, key, value, others.chain(mark)));
     }
     out.payload = payload;
 }

@@ -67,14 +67,13 @@ fn a_number_is_paired_with_each_spelling_and_a_text_with_its_own() {
 }
 
 #[test]
-fn a_number_gets_the_latest_version_of_any_spelling_and_a_text_that_of_its_own() {
+fn a_number_gets_the_version_of_another_spelling_unless_it_has_its_own() {
     const AS_OF: &str = r#""as_of": "b""#;
     assert_eq!(
         results_of(AS_OF, &["number", "1.1", "1.10", "1.100"], &["1.1", "1.10"]),
-        ["1.100: 1.100 -", "1.10: 1.10 1.10", "1.1: 1.1 1.1", "1.1: number 1.10"]
+        ["1.100: 1.100 -", "1.10: 1.10 1.10", "1.1: 1.1 1.1", "1.1: number 1.1"]
     );
-    assert_eq!(
-        results_of(AS_OF, &["1.1", "1.10"], &["number", "1.1"]),
-        ["1.10: 1.10 number", "1.1: 1.1 1.1"]
-    );
+    assert_eq!(results_of(AS_OF, &["number", "1.1"], &["1.10"]), ["1.1: 1.1 -", "1.1: number 1.10"]);
+    assert_eq!(results_of(AS_OF, &["1.1", "1.10"], &["number"]), ["1.10: 1.10 number", "1.1: 1.1 number"]);
+    assert_eq!(results_of(AS_OF, &["1.10"], &["number", "1.10"]), ["1.10: 1.10 1.10"]);
 }

@@ -203,10 +203,6 @@ impl JoinKey {
         })
     }
 
-    pub(in crate::pipeline) fn knows_all(&self) -> bool {
-        self.knows_all
-    }
-
     /// True if a shuffle that was planned with another key, or with none, could pair the wrong rows.
     pub(super) fn is_missed_by(&self, planned: Option<&Self>) -> bool {
         self.topics.iter().any(|(topic, own)| {

@@ -248,28 +248,10 @@ impl Splitter<'_> {
         if !stage.reading.rules.is_legacy() && stage.descriptions().any(sums_one_field) {
             rekey["twins"] = true.into();
         }
-        if self.meets_untyped_keys(stage) {
+        if meets_untyped_keys(stage) {
             rekey["numbers"] = true.into();
         }
         rekey
-    }
-
-    /// True if the stage's `by` makes keys of one field, and a plugin compares them with the keys of producers. These may
-    /// spell the number 1.1 as `1.10`, so the plugin must know if the field was a number.
-    fn meets_untyped_keys(&self, stage: &StageDefinition) -> bool {
-        let Planning::Planned(plan) = self.planning else { return false };
-        let is_one_field = |topic: &str| stage.listed_key(topic).is_some_and(|fields| fields.len() == 1);
-        if stage.reading.rules.is_legacy() || !stage.from.iter().any(|(topic, _)| is_one_field(topic)) {
-            return false;
-        }
-        if let Some(grouping) = stage.descriptions().find(|plugin| plugin.groups.is_some()) {
-            let has_producers = plan.join_key(&stage.name).is_some_and(|key| !key.knows_all());
-            return grouping.joins && restores_keys(grouping) && has_producers;
-        }
-        // Decoders run before the shuffle.
-        let behind_shuffle = stage.descriptions().skip_while(|plugin| plugin.decodes);
-        let mut with_that_key = behind_shuffle.take_while(|plugin| !plugin.changes_keys());
-        with_that_key.any(|plugin| plugin.looks_up.is_some())
     }
 
     fn label(&self, used: &PluginUse) -> String {
@@ -338,6 +320,21 @@ impl Splitter<'_> {
             ..stage
         };
         vec![writer, reader]
+    }
+}
+
+/// True if the stage's `by` makes keys of one field, and a plugin compares them with keys that a producer may have written.
+/// These can spell the number 1.1 as `1.10`, so the plugin must know if the field was a number.
+fn meets_untyped_keys(stage: &StageDefinition) -> bool {
+    let listed = || stage.from.iter().map(|(topic, _)| stage.listed_key(topic));
+    if stage.reading.rules.is_legacy() || !listed().flatten().any(|fields| fields.len() == 1) {
+        return false;
+    }
+    match stage.descriptions().find(|plugin| plugin.groups.is_some()) {
+        Some(grouping) => {
+            grouping.joins && restores_keys(grouping) && listed().any(|fields| fields.is_none())
+        }
+        None => stage.descriptions().any(|plugin| plugin.looks_up.is_some()),
     }
 }
 
