@@ -4,7 +4,7 @@ import json
 from collections import Counter
 
 from changing_rows import builtin
-from checks import chosen_platforms, equal, not_in_gate, run_tests, until_equal
+from checks import chosen_platforms, equal, eventually, not_in_gate, run_tests, until_equal
 from key_columns import TABLE, rows, send
 from node import Node
 from platforms import Cluster, Workers
@@ -132,6 +132,17 @@ def test_a_warning_about_a_result_is_an_error_until_the_file_decides(node):
             file = node.write({"pipeline": "d", "edition": edition, "topics": topics, "stages": stages})
             done = node.attempt("validate", file)
             assert (done.returncode == 0, reason in done.stdout + done.stderr) == (is_valid, not read), done
+
+
+@not_in_gate
+def test_a_stage_stops_when_its_versions_become_compacted(node):
+    join = builtin("join", topics=["v.a", "v.b"], as_of="v.b") | {"from": ["v.a", "v.b"], "to": "v.out"}
+    topics = {"v.a": {}, "v.b": {}, "v.out": {}}
+    node.apply({"pipeline": "v", "edition": 2, "topics": topics, "stages": {"s": join}})
+    node.run("topic", "alter", "v.b", "--config", "cleanup.policy=compact")
+    reason = "misses the versions of v.b that compaction has removed"
+    eventually(lambda: reason in node.attempt("status", "--json").stdout, reason)
+    node.run("pipeline", "delete", "v")
 
 
 def main():

@@ -1,6 +1,7 @@
 //! A planned query. `apply` stores it, so a later release never plans a running query in another way.
 
 use millstream_description::Description;
+use millstream_sql_program::{Operator, Program, Source};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{Columns, Lags};
@@ -21,6 +22,24 @@ pub struct Query {
     /// The work that is left to the caller, unless the query is for a stage.
     #[serde(skip)]
     pub finish: Finish,
+}
+
+impl Query {
+    /// True if it reads the rows of a table with FOR SYSTEM_TIME AS OF.
+    pub fn reads_versions_of(&self, topic: &str) -> bool {
+        let keeps_versions = |piece: &Piece| {
+            let Some(Link::Program { config, .. }) = piece.links.first() else { return false };
+            let source = Program::deserialize(config).map(|program| program.source);
+            matches!(source, Ok(Source::Operator(Operator::Rows { has_versions: true })))
+        };
+        let reads_topic =
+            |piece: &&Piece| matches!(&piece.reads, PieceInput::Topic { name, .. } if name == topic);
+        self.pieces
+            .iter()
+            .filter(reads_topic)
+            .filter_map(|piece| self.pieces.get(piece.writes?))
+            .any(keeps_versions)
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -108,8 +108,8 @@ fn compare(
     parts: &BTreeMap<String, PartPlan>,
     problems: &Problems,
 ) -> BTreeMap<String, Outdated> {
-    let has_error =
-        |place| problems.list.iter().any(|of| of.severity == Severity::Error && of.place == place);
+    let errors = || problems.list.iter().filter(|problem| problem.severity == Severity::Error);
+    let has_error = |place| errors().any(|error| error.place == place);
     let is_refused = |used: &PluginUse| {
         matches!(used.step.description.takes, Takes::Events | Takes::Rows) && has_error(used.place)
     };
@@ -144,6 +144,19 @@ fn compare(
              `millstream plan FILE` shows what that changes"
         );
         found.insert(part.name_in_file().to_owned(), Outdated { message, stops: spec.plan.is_some() });
+    }
+    // The first edition has only warnings for doubts, and runs on.
+    for part in spec.stages.iter().filter(|_| spec.edition > 1) {
+        let topics = part.from.iter().chain(&part.to).map(|(_, place)| *place);
+        let places =
+            Vec::from_iter(topics.chain(part.plugins.iter().map(|used| used.place)).chain([part.place]));
+        if let Some(error) = errors().find(|error| places.contains(&error.place)) {
+            let message = format!(
+                "its topics have changed since it was applied, and now {}: `millstream plan FILE` shows what to do",
+                error.message
+            );
+            found.entry(part.name_in_file().to_owned()).or_insert(Outdated { message, stops: true });
+        }
     }
     found
 }

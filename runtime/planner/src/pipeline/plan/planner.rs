@@ -231,12 +231,7 @@ impl<'a> Planner<'a> {
             if versions != Some(topic) {
                 edges.push(edge);
             } else if edge.is_compacted && part.reading.stated.is_none() {
-                let message = format!(
-                    "stage {:?} misses the versions of {topic} that compaction has removed",
-                    part.name
-                );
-                let remedy = "read a topic that is not compacted, or accept that with \"read: events\"";
-                self.doubt(*place, message, remedy.to_owned());
+                self.doubt_versions(part, (topic, *place), "events");
             }
         }
         let obstacle = self.obstacle(part).map(|obstacle| format!("{} {obstacle}", self.label(part)));
@@ -245,6 +240,17 @@ impl<'a> Planner<'a> {
             edge = edge.stated(kind, format!("{} has \"read: table\"", self.label(part)));
         }
         obstacle.iter().fold(edge, |edge, obstacle| edge.broken(obstacle))
+    }
+
+    /// Reports a join as of a time whose versions have passed a compacted topic. `read` is the setting that accepts it.
+    fn doubt_versions(&mut self, part: &StageDefinition, (topic, place): (&str, Place), read: &str) {
+        let message =
+            format!("stage {:?} misses the versions of {topic} that compaction has removed", part.name);
+        self.doubt(
+            place,
+            message,
+            format!("read a topic that is not compacted, or accept that with \"read: {read}\""),
+        );
     }
 
     fn output_of(&mut self, part: &StageDefinition) -> Edge {

@@ -209,10 +209,7 @@ impl<'a> Queries<'a> {
 
     fn catalog(&mut self, part: &StageDefinition, sql: &SqlStage) -> Option<Catalog> {
         let needs_whole_envelope = self.facts.rules_of(&part.name).is_legacy();
-        let compacted =
-            self.facts.compacted.iter().filter(|topic| !sql.read.contains_key(*topic)).cloned().collect();
-        let refuses_doubts = self.spec.edition > 1;
-        let mut catalog = Catalog { needs_whole_envelope, compacted, refuses_doubts, ..Catalog::default() };
+        let mut catalog = Catalog { needs_whole_envelope, ..Catalog::default() };
         catalog
             .functions
             .extend(self.spec.functions.iter().map(|of| (of.name.clone(), of.signature.clone())));

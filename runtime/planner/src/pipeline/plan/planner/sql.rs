@@ -49,6 +49,10 @@ impl Planner<'_> {
                 let message = format!("{what} keeps a row whose update or delete {stage} drops");
                 self.doubt(*place, message, choice(stage));
             }
+            let is_versioned = planned.is_some_and(|planned| planned.query.reads_versions_of(topic));
+            if is_versioned && edge.is_compacted && !sql.read.contains_key(topic) {
+                self.doubt_versions(part, (topic, *place), &format!("{{{topic}: table}}"));
+            }
             if let Some(field) = edge.lacks.filter(|field| sql.text.contains(field)) {
                 let message = format!(
                     "{field:?} is null in {topic}, because the plugin that computes it gets no state"
