@@ -51,6 +51,26 @@ def test_totals_of_a_compacted_topic_are_those_of_its_present_rows(node: Node, _
 
 
 @not_in_gate
+def test_a_closed_row_is_deleted_whatever_its_fields_are_called(node: Node, _: Postgres) -> None:
+    opened = {"open": True, "price": {"old": 5, "before": 5}}
+    for field in ("old", "before"):
+        pipeline = pipeline_of(field, [builtin("jq", program=f"select(.open) | {{p: .price.{field}}}")])
+        pipeline["topics"] = dict.fromkeys(pipeline["topics"], {"partitions": 3, "config": {"cleanup.policy": "compact"}})
+        changes: list[tuple[object, Row | None]] = [(1, opened), (2, opened), (2, opened | {"open": False})]
+        equal({"1": {"p": 5}}, last_results(node, pipeline, changes))
+
+
+@not_in_gate
+def test_a_query_over_the_fields_of_an_envelope_runs_past_an_update(node: Node, _: Postgres) -> None:
+    topics = {"ops.in": kept(3) | {"columns": "op text, before jsonb, after jsonb"}, "ops.out": {}}
+    query = {"sql": """SELECT count(*) AS n, max(after ->> 'x') AS x FROM "ops.in" WHERE op <> 'c'""", "to": "ops.out"}
+    steps = [("c", None, {"x": "a"}), ("u", {"x": "a"}, {"x": "b"}), ("d", {"x": "b"}, None)]
+    changes: list[tuple[object, Row | None]] = [(1, {"op": op, "before": old, "after": new}) for op, old, new in steps]
+    results = last_results(node, {"pipeline": "ops", "topics": topics, "stages": {"s": query}}, changes)
+    equal([{"n": 2, "x": "b"}], list(results.values()))
+
+
+@not_in_gate
 def test_a_file_counts_all_records_of_a_new_key_together(node: Node, _: Postgres) -> None:
     pipeline = pipeline_of("rekeyed", [builtin("rekey", by="shop"), builtin("aggregate", values={"n": "count"})])
     orders = [(key, {"shop": "kyoto"}) for key in range(12)]
@@ -281,6 +301,8 @@ def main() -> None:
     tests = [
         test_a_sum_of_sums_counts_each_amount_once,
         test_totals_of_a_compacted_topic_are_those_of_its_present_rows,
+        test_a_closed_row_is_deleted_whatever_its_fields_are_called,
+        test_a_query_over_the_fields_of_an_envelope_runs_past_an_update,
         test_a_file_counts_all_records_of_a_new_key_together,
         test_the_last_record_wins_among_equal_timestamps,
         test_equal_timestamps_keep_their_order_behind_stages_that_spread_them,
