@@ -28,7 +28,7 @@ pub fn json_schema() -> Value {
         "additionalProperties": false,
         "properties": {
             "pipeline": { "$ref": "#/$defs/name", "description": "The pipeline's name" },
-            "edition": { "enum": [1, 2], "description": "The rules by which keys are compared. Write 2 in a new file" },
+            "edition": { "enum": [1, 2], "description": "The rules for keys and for changing rows. Write 2 in a new file" },
             "ties": { "enum": ["origin", "any"], "description": "With any, no stage stops at equal times whose order another pipeline has lost" },
             "variables": {
                 "description": "Variables for ${NAME}, each with its default",
