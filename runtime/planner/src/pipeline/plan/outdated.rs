@@ -8,11 +8,11 @@ use millstream_base::gather::Gather as _;
 use millstream_description::Takes;
 use millstream_value::key::moved_places;
 
-use super::super::problem::{Problems, Severity};
+use super::super::problem::{Problem, Problems, Severity};
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use super::facts::{TopicConfig, of_cluster};
 use super::key_columns::{join_keys, lookup_keys};
-use super::planner::decide;
+use super::planner::{decide, writes};
 use super::spreading::reordered_since;
 use super::{PartPlan, Plan};
 use crate::stage::{Deletes, KeyNames};
@@ -146,19 +146,33 @@ fn compare(
         found.insert(part.name_in_file().to_owned(), Outdated { message, stops: spec.plan.is_some() });
     }
     // The first edition has only warnings for doubts, and runs on.
-    for part in spec.stages.iter().filter(|_| spec.edition > 1) {
-        let topics = part.from.iter().chain(&part.to).map(|(_, place)| *place);
-        let places =
-            Vec::from_iter(topics.chain(part.plugins.iter().map(|used| used.place)).chain([part.place]));
-        if let Some(error) = errors().find(|error| places.contains(&error.place)) {
-            let message = format!(
-                "its topics have changed since it was applied, and now {}: `millstream plan FILE` shows what to do",
-                error.message
-            );
-            found.entry(part.name_in_file().to_owned()).or_insert(Outdated { message, stops: true });
-        }
+    if spec.edition > 1 {
+        errors().for_each(|error| stop_at(spec, error, &mut found));
     }
     found
+}
+
+/// Stops the parts that an error of a new plan concerns, unless they have another reason already.
+fn stop_at(spec: &PipelineSpec, error: &Problem, found: &mut BTreeMap<String, Outdated>) {
+    let is_named = |part: &&StageDefinition| {
+        let topics = part.from.iter().chain(&part.to).map(|(_, place)| *place);
+        let plugins = part.plugins.iter().map(|used| used.place);
+        topics.chain(plugins).chain([part.place]).any(|place| place == error.place)
+    };
+    let message = format!(
+        "its topics have changed since it was applied, and now {}: `millstream plan FILE` shows what to do",
+        error.message
+    );
+    for part in spec.stages.iter().filter(is_named) {
+        // A sink only shows the message, so the stages before it stop in its place.
+        let feeds_sink = |writer: &&StageDefinition| {
+            part.runner.is_some() && part.from.iter().any(|(topic, _)| writes(writer, topic))
+        };
+        for stopped in spec.stages.iter().filter(feeds_sink).chain([part]) {
+            let outdated = Outdated { message: message.clone(), stops: true };
+            found.entry(stopped.name_in_file().to_owned()).or_insert(outdated);
+        }
+    }
 }
 
 impl Plan {
