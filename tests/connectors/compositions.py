@@ -53,9 +53,10 @@ def test_totals_of_a_compacted_topic_are_those_of_its_present_rows(node: Node, _
 @not_in_gate
 def test_a_closed_row_is_deleted_whatever_its_fields_are_called(node: Node, _: Postgres) -> None:
     opened = {"open": True, "price": {"old": 5, "before": 5}}
+    compacted = {"partitions": 3, "config": {"cleanup.policy": "compact"}}
     for field in ("old", "before"):
         pipeline = pipeline_of(field, [builtin("jq", program=f"select(.open) | {{p: .price.{field}}}")])
-        pipeline["topics"] = dict.fromkeys(pipeline["topics"], {"partitions": 3, "config": {"cleanup.policy": "compact"}})
+        pipeline["topics"] = dict.fromkeys(pipeline["topics"], compacted)
         changes: list[tuple[object, Row | None]] = [(1, opened), (2, opened), (2, opened | {"open": False})]
         equal({"1": {"p": 5}}, last_results(node, pipeline, changes))
 

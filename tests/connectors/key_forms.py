@@ -278,8 +278,8 @@ def test_a_lookup_by_key_finds_a_whole_number_with_a_fraction(node):
 
 
 # A field, and the producer's key among these that it equals.
-SPELLED = [(1.1, "1.10"), ("1.1", None), ("1.10", "1.10"), (12.0, "12.0"), ("12", None), (1e16, "1e+16"), ("1e2", "1e2")]
-SPELLED += [(7, "7"), ("7", "7"), ("7.0", None), (8, None), ("008", "008")]
+SPELLED = [(1.1, "1.10"), ("1.1", None), ("1.10", "1.10"), (12.0, "12.0"), ("12", None), (1e16, "1e+16")]
+SPELLED += [("1e2", "1e2"), (7, "7"), ("7", "7"), ("7.0", None), (8, None), ("008", "008")]
 
 
 def assert_no_shuffle_headers(node, topic):
