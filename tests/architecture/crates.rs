@@ -115,7 +115,6 @@ const TABLE: &[(&str, &str, &str)] = &[
         "plugins/libraries/change-fields plugins/libraries/record-identity sdk/rust sdk/value",
         "",
     ),
-    ("plugins/libraries/row-bags", "sql/value sdk/rust sdk/value", ""),
     ("plugins/libraries/change-fields", "sdk/rust", ""),
     ("plugins/libraries/record-gate", "plugins/libraries/record-identity sdk/rust", ""),
     ("plugins/libraries/record-identity", "sdk/rust sdk/value", ""),

@@ -200,13 +200,11 @@ impl Transform for Aggregate {
         let is_running = matches!(self.memory, Memory::Always(_));
         let has_other_headers = record.headers().len() > usize::from(at.numbers.is_some());
         if has_other_headers && is_running && record.header(ROW_HEADER).is_some() {
-            let outcome = self.replace_row(&record, out);
-            return self.table.ranks.end_record(outcome);
+            return self.replace_row(&record, out);
         }
         if is_running && record.timer().is_some() && record.key() == Some(WORK) {
-            let truncated = self.table.truncate(&self.summary);
-            let outcome = truncated.and_then(|(at, outcomes)| self.put_groups(&record, at, &outcomes, out));
-            return self.table.ranks.end_record(outcome);
+            let (at, outcomes) = self.table.truncate(&self.summary)?;
+            return self.put_groups(&record, at, &outcomes, out);
         }
         let has_held_back = self.made_with.check(&self.table)?;
         match record.timer().map(|timer| timer.clock) {
@@ -229,7 +227,6 @@ impl Transform for Aggregate {
         records: impl Iterator<Item = Record<'a>>,
         out: &mut Output<'_>,
     ) -> Result<()> {
-        self.table.ranks.end_call()?;
         if self.unwritten.is_empty() {
             return Ok(());
         }

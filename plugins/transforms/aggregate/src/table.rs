@@ -24,7 +24,7 @@ pub(crate) struct Table {
     timers: Timers,
     rows: State<Row>,
     groups: State<Group>,
-    pub(crate) ranks: Ranks,
+    ranks: Ranks,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

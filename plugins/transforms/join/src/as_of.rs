@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 use record_gate::{Held, Waiting, order_of};
-use row_bags::SortedRows;
 use table_rows::shuffle::{Change, Envelopes};
 use table_rows::{MadeWith, STEP_BYTES, STEP_ROWS, WORK, changed, check_whole, prefix_of};
 
@@ -29,7 +28,7 @@ pub(crate) struct AsOf {
     waiting: Waiting,
     envelopes: Envelopes,
     /// By key as it is spelled, the latest first, as [`Written::stored`] texts.
-    versions: SortedRows<Bytes>,
+    versions: State<Bytes>,
     /// By a key like `1.1`, its other spellings that have versions, like `1.10`.
     spellings: State<BTreeSet<Vec<u8>>>,
     /// By version and origin, the last place of the records that had a number. By version and `!`, the lane of those that
@@ -41,13 +40,13 @@ pub(crate) struct AsOf {
 }
 
 impl AsOf {
-    pub(crate) fn open(plan: Plan, versions: SortedRows<Bytes>) -> Result<Self> {
+    pub(crate) fn open(plan: Plan) -> Result<Self> {
         Ok(Self {
             made_with: MadeWith::open(&plan.sides[1 - plan.main].topic)?,
             plan,
             waiting: Waiting::open()?,
             envelopes: Envelopes::new()?,
-            versions,
+            versions: State::open("versions")?,
             spellings: State::open("spellings")?,
             places: State::open("places")?,
             answered: State::open("answered")?,
@@ -56,15 +55,6 @@ impl AsOf {
     }
 
     pub(crate) fn record(&mut self, record: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        let outcome = self.handle(record, out);
-        self.versions.end_record(outcome)
-    }
-
-    pub(crate) fn end_call(&mut self) -> Result<()> {
-        self.versions.end_call()
-    }
-
-    fn handle(&mut self, record: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
         self.made_with.check("another `as_of`")?;
         match record.timer().and(record.key()) {
             Some(WAKE) => return self.timers.set(Clock::Event, WORK, 0),
@@ -96,40 +86,40 @@ impl AsOf {
 
     fn add_version(&mut self, record: &Record<'_>, key: &[u8], value: &str) -> Result<()> {
         let (written, at) = (Written::of(record), record.timestamp());
-        let (prefix, place) = (prefix_of(written.spelling().unwrap_or(key)), place_of(at));
-        if self.is_replaced([&prefix, &place], record)?
+        let version = version_key(&prefix_of(written.spelling().unwrap_or(key)), at);
+        if self.is_replaced(&version, record)?
             || (self.answered.get(prefix_of(key))? >= Some(at) && !self.plan.takes_late(at)?)
         {
             return Ok(());
         }
-        self.check_tie([&prefix, &place], record, value)?;
+        self.check_tie(&version, record, value)?;
         if let Some(spelling) = written.spelling() {
             let mut known = self.spellings.get(prefix_of(key))?.unwrap_or_default();
             if known.insert(spelling.to_vec()) {
                 self.spellings.put(prefix_of(key), known)?;
             }
         }
-        self.versions.put(&prefix, &place, Bytes::from(&*written.without_key().stored(value)))
+        self.versions.put(version, Bytes::from(&*written.without_key().stored(value)))
     }
 
     /// Notes the place of a version. Returns true if a later record of its origin, with the same time, has overtaken it.
-    fn is_replaced(&mut self, [prefix, place]: [&[u8]; 2], record: &Record<'_>) -> Result<bool> {
+    fn is_replaced(&mut self, version: &[u8], record: &Record<'_>) -> Result<bool> {
         let Some(order) = order_of(record) else { return Ok(false) };
-        let (origin, number) = order.split_at(order.iter().position(|byte| *byte == b' ').unwrap_or(0));
-        let key = [prefix, place, origin].concat();
-        if self.places.get(&key)?.is_some_and(|last| last.0.as_slice() > number) {
+        let (origin, place) = order.split_at(order.iter().position(|byte| *byte == b' ').unwrap_or(0));
+        let key = [version, origin].concat();
+        if self.places.get(&key)?.is_some_and(|last| last.0.as_slice() > place) {
             return Ok(true);
         }
-        self.places.put(key, Bytes(number.to_vec())).map(|()| false)
+        self.places.put(key, Bytes(place.to_vec())).map(|()| false)
     }
 
     /// Stops if a version differs from another one with its time, and their order is lost.
-    fn check_tie(&mut self, [prefix, place]: [&[u8]; 2], record: &Record<'_>, value: &str) -> Result<()> {
+    fn check_tie(&mut self, version: &[u8], record: &Record<'_>, value: &str) -> Result<()> {
         let Some(lane) = order_of(record).and_then(record_gate::lost_lane) else { return Ok(()) };
-        let key = [prefix, place, b"!"].concat();
+        let key = [version, b"!"].concat();
         let has_one_lane = self.places.get(&key)?.is_none_or(|known| known.0 == lane);
         if !has_one_lane {
-            let stored = self.versions.get(prefix, place)?.unwrap_or_else(|| DELETED.into());
+            let stored = self.versions.get(version)?.unwrap_or_else(|| DELETED.into());
             if Written::split(&stored).1 != value.as_bytes() {
                 return Err(record_gate::lost_tie(record.timestamp()));
             }
@@ -141,8 +131,6 @@ impl AsOf {
         let waits_from =
             self.timers.event_time()?.map_or(0, |now| now.saturating_sub(self.plan.wait_ms).max(0));
         let (due, next) = self.waiting.before(waits_from, STEP_ROWS, STEP_BYTES)?;
-        self.versions.prefetch(due.iter().map(Held::group))?;
-        self.answered.prefetch_keys(due.iter().map(Held::group))?;
         for mut held in due {
             if out.bytes() >= STEP_BYTES {
                 return self.timers.set(Clock::Event, WORK, 0);
@@ -187,14 +175,14 @@ impl AsOf {
     }
 
     /// Returns the version that one spelling of a key had at a time, if that equals the record's key and is no delete.
-    fn partner_in(&mut self, prefix: &[u8], at: i64, own: Written<'_>) -> Result<Option<Vec<u8>>> {
-        let Some(stored) = self.versions.first(prefix, &place_of(at))? else { return Ok(None) };
+    fn partner_in(&self, prefix: &[u8], at: i64, own: Written<'_>) -> Result<Option<Vec<u8>>> {
+        let earlier = self.versions.range(version_key(prefix, at), [prefix, b"!"].concat())?;
+        let Some((_, stored)) = earlier.expecting(1).next().transpose()? else { return Ok(None) };
         let (written, value) = Written::split(&stored);
         Ok((own.equals(written) && value != DELETED.as_bytes()).then(|| value.to_vec()))
     }
 }
 
-/// Returns the place of a time among the versions of a key.
-fn place_of(at: i64) -> Vec<u8> {
-    format!(" {:016x}", !at).into_bytes()
+fn version_key(prefix: &[u8], at: i64) -> Vec<u8> {
+    [prefix, format!(" {:016x}", !at).as_bytes()].concat()
 }

@@ -26,7 +26,6 @@ use as_of::AsOf;
 use config::{Config, Mode};
 use millstream_sdk::description::{Description, Groups, Growth, Kind, Reads, Takes, Waits};
 use millstream_sdk::prelude::*;
-use row_bags::SortedRows;
 use table_rows::changed;
 use tables::Tables;
 use window::{Sweep, Window};
@@ -88,13 +87,12 @@ impl Transform for Join {
 
     fn new(config: Config) -> Result<Self> {
         let plan = config.check().map_err(Error::stop)?;
-        // Each mode states the formats of the others too, so that it can follow one whose records have all left.
+        // The other modes state its format too, so that they can follow a join with `within` that was flushed.
         let sweep = Sweep::open()?;
-        let (versions, references) = (SortedRows::open("versions")?, SortedRows::open("references")?);
         Ok(match plan.mode.clone() {
             Mode::Window => Self::Window(Window::open(plan, sweep)?.into()),
-            Mode::AsOf => Self::AsOf(AsOf::open(plan, versions)?.into()),
-            Mode::Tables { by } => Self::Tables(Tables::open(plan, &by, references)?.into()),
+            Mode::AsOf => Self::AsOf(AsOf::open(plan)?.into()),
+            Mode::Tables { by } => Self::Tables(Tables::open(plan, &by)?.into()),
         })
     }
 
@@ -106,14 +104,6 @@ impl Transform for Join {
             Self::Window(join) => join.record(record, out),
             Self::AsOf(join) => join.record(&record, out),
             Self::Tables(join) => join.record(&record, out),
-        }
-    }
-
-    fn end_batch<'a>(&mut self, _: impl Iterator<Item = Record<'a>>, _: &mut Output<'_>) -> Result<()> {
-        match self {
-            Self::Window(_) => Ok(()),
-            Self::AsOf(join) => join.end_call(),
-            Self::Tables(join) => join.end_call(),
         }
     }
 }

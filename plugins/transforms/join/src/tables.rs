@@ -6,7 +6,6 @@
 use millstream_sdk::description::{Origin, ROW_HEADER};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, Expected, JsonFields};
-use row_bags::SortedRows;
 use serde::{Deserialize, Serialize};
 use table_rows::columns::WRITTEN_HEADER;
 use table_rows::{
@@ -34,8 +33,8 @@ pub(crate) struct Tables {
     truncates: [Truncates; 2],
     /// By the shortest form of a number, the keys of the partners that write it with trailing zeros.
     padded: State<Vec<Vec<u8>>>,
-    /// By the [group](group_of) of a foreign key, the keys of the rows that have it.
-    references: SortedRows<()>,
+    /// The prefix of a foreign key, a slash, and the key of a row that has it.
+    references: State<()>,
     /// By the prefix of a partner that has changed: its time, and the first reference whose result is outdated.
     outdated: State<(i64, Vec<u8>)>,
     /// The keys that have a result.
@@ -63,7 +62,7 @@ struct Row {
 type Cause<'a> = (&'a Record<'a>, i64);
 
 impl Tables {
-    pub(crate) fn open(plan: Plan, by: &[String], references: SortedRows<()>) -> Result<Self> {
+    pub(crate) fn open(plan: Plan, by: &[String]) -> Result<Self> {
         let mut fields = JsonFields::default();
         let sides = plan.sides.each_ref().map(|side| (&side.topic, &side.name, side.writes_unmatched));
         let field = |path: &String| Ok((fields.add(path).map_err(Error::stop)?, Expected::field(path)));
@@ -76,7 +75,7 @@ impl Tables {
             rows: [State::open(STORES[MAIN])?, State::open(STORES[OTHER])?],
             truncates: [Truncates::open(STORES[MAIN])?, Truncates::open(STORES[OTHER])?],
             padded: State::open("padded")?,
-            references,
+            references: State::open("references")?,
             outdated: State::open("outdated")?,
             written: State::open("written")?,
             postponed: State::open("postponed")?,
@@ -85,15 +84,6 @@ impl Tables {
     }
 
     pub(crate) fn record(&mut self, record: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        let outcome = self.handle(record, out);
-        self.references.end_record(outcome)
-    }
-
-    pub(crate) fn end_call(&mut self) -> Result<()> {
-        self.references.end_call()
-    }
-
-    fn handle(&mut self, record: &Record<'_>, out: &mut Output<'_>) -> Result<()> {
         self.made_with.check("other `topics`, `by` or `unmatched`")?;
         if record.timer().is_some() {
             return self.work(record, out);
@@ -204,11 +194,12 @@ impl Tables {
         if row.is_none() && self.by.len() == 1 && !self.made_with.is_used()? {
             self.foreign_keys.forget()?;
         }
-        let [before, now] = [&old, &row]
-            .map(|row| Some(group_of(&shared_prefix(row.as_ref()?.foreign_key.as_ref()?.as_bytes()))));
+        let [before, now] = [&old, &row].map(|row| {
+            Some([&shared_prefix(row.as_ref()?.foreign_key.as_ref()?.as_bytes())[..], b"/", key].concat())
+        });
         if before != now {
-            before.into_iter().try_for_each(|group| self.references.delete(&group, key))?;
-            now.into_iter().try_for_each(|group| self.references.put(&group, key, ()))?;
+            before.into_iter().try_for_each(|reference| self.references.delete(reference))?;
+            now.into_iter().try_for_each(|reference| self.references.put(reference, ()))?;
         }
         if let Some(number) = unpadded(key).filter(|_| table == OTHER && !self.by.is_empty()) {
             self.padded.modify(number, |keys| {
@@ -282,22 +273,21 @@ impl Tables {
         }
         let mut room = STEP_ROWS;
         for (prefix, (at, first)) in partners {
-            for key in self.references.places(&group_of(&prefix), &first, room + 1)? {
+            // A zero is the character behind the slash.
+            let references =
+                self.references.range([&prefix[..], b"/", &first].concat(), [&prefix[..], b"0"].concat())?;
+            for (reference, ()) in references.take(room + 1).collect::<Result<Vec<_>>>()? {
+                let key = &reference[prefix.len() + 1..];
                 if room == 0 || out.bytes() >= STEP_BYTES {
-                    return self.outdated.put(prefix, (at, key));
+                    return self.outdated.put(prefix, (at, key.to_vec()));
                 }
                 room -= 1;
-                self.write(&key, (timer, at), out)?;
+                self.write(key, (timer, at), out)?;
             }
             self.outdated.delete(prefix)?;
         }
         Ok(())
     }
-}
-
-/// Returns the group of the references to a [`shared_prefix`].
-fn group_of(prefix: &[u8]) -> Vec<u8> {
-    [prefix, b"/"].concat()
 }
 
 /// Returns the prefix that a foreign key shares with all keys that it can refer to.

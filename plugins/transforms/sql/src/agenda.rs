@@ -3,9 +3,9 @@
 use millstream_sdk::prelude::*;
 use millstream_sql_value::append;
 use millstream_value::search::is_equal;
-use row_bags::{Bags, Entry};
 use serde::{Deserialize, Serialize};
 
+use crate::bags::{Bags, Entry};
 use crate::rows::{ONLY_KEY, first_number, ordered};
 
 const TIMER: &[u8] = b"\0due";

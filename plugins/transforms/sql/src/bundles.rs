@@ -2,9 +2,8 @@
 
 use millstream_sdk::Result;
 use millstream_sql_program::wire::Message;
-use row_bags::{Map, entry};
 
-use crate::rows::Target;
+use crate::rows::{Map, Target, entry};
 
 /// The most rows of a bundle. In any record, only so many rows add to the work that a call of its reader may do.
 pub(crate) const BUNDLE_ROWS: usize = if cfg!(test) { 3 } else { 64 };

@@ -4,11 +4,10 @@ use millstream_sdk::Result;
 use millstream_sdk::state::Bytes;
 use millstream_sql_program::Total;
 use millstream_sql_value::{read_bytes, read_int, write_bytes, write_int};
-use row_bags::too_many;
 
 use crate::context::Context;
 use crate::rows::{Row, decoded, malformed};
-use crate::totals::Running;
+use crate::totals::{Running, too_many};
 
 pub(crate) struct Group {
     /// Its stored form before this call.

@@ -9,6 +9,7 @@
 //! timer instead: see `failures`.
 
 mod agenda;
+mod bags;
 mod bundles;
 mod context;
 mod driver;

@@ -12,8 +12,8 @@ mod top;
 
 use millstream_sdk::Result;
 use millstream_sql_program::Operator as Plan;
-use row_bags::Bags;
 
+use crate::bags::Bags;
 use crate::context::Operator;
 
 pub(crate) fn open(plan: Plan) -> Result<Box<dyn Operator>> {

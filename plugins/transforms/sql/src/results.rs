@@ -4,9 +4,8 @@ use millstream_sdk::RecordBuilder;
 use millstream_sdk::prelude::*;
 use millstream_sql_program::{JSON_NULL_HEADER, Named, ResultKey, Results, SORT_HEADER, Sort};
 use millstream_sql_value::{Type, Value, append};
-use row_bags::{Map, entry};
 
-use crate::rows::Target;
+use crate::rows::{Map, Target, entry};
 
 pub(crate) struct ResultWriter {
     columns: Object,

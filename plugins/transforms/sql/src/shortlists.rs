@@ -5,7 +5,8 @@ use std::collections::BinaryHeap;
 use millstream_sdk::Result;
 use millstream_sql_program::Shortlist;
 use millstream_sql_value::Value;
-use row_bags::{Map, entry};
+
+use crate::rows::{Map, entry};
 
 #[derive(Default)]
 pub(crate) struct Shortlists {

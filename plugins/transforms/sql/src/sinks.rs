@@ -6,13 +6,12 @@ use millstream_sdk::prelude::*;
 use millstream_sql_program::wire::{Message, NULL_KEY, RIGHT};
 use millstream_sql_program::{Ask, Combine, ERROR_HEADER, Late, Program, Shortlist, Shuffle, Sink, Source};
 use millstream_sql_value::{Failure, Value, write_int};
-use row_bags::{Map, entry};
 
 use crate::bundles::Bundles;
 use crate::failures::{NO_TIME, shown};
 use crate::functions::{self, ROW_HEADER};
 use crate::results::ResultWriter;
-use crate::rows::{Target, encode, encode_key};
+use crate::rows::{Map, Target, encode, encode_key, entry};
 use crate::shortlists::Shortlists;
 use crate::totals::Partial;
 

@@ -6,15 +6,19 @@ use millstream_sdk::prelude::*;
 use millstream_sql_program::wire::{DESCRIBED, Message};
 use millstream_sql_program::{Combine, Fold};
 use millstream_sql_value::{Failure, Sum, Type, Value, read_int, write_bytes, write_int};
-use row_bags::{Map, entry, too_many};
 
-use crate::rows::{encode, encode_key};
+use crate::rows::{Map, encode, encode_key, entry};
 
 pub(crate) enum Running {
     Count(i64),
     Sum(Sum, Type),
     /// The best value so far, and the way in which a better one compares to it.
     Extreme(Value, Ordering),
+}
+
+/// Returns the error for a count that does not fit.
+pub(crate) fn too_many() -> Error {
+    Error::stop("a join has more than 2^63 rows")
 }
 
 impl Running {

@@ -18,7 +18,6 @@ use millstream_sdk::state::{Bytes, Value as _};
 use millstream_sdk::{Expected, JsonFields, JsonObject};
 use order::Criterion;
 use record_identity::{By, Types, canonical, first_bits, key_part, sha256};
-use row_bags::SortedRows;
 use serde::{Deserialize, Serialize};
 use table_rows::shuffle::{Change, Envelopes};
 use table_rows::{
@@ -59,7 +58,7 @@ struct Top {
     made_with: MadeWith,
     types: Option<Types>,
     /// The values, by the prefix of their group and their place.
-    sorted: SortedRows<Bytes>,
+    sorted: State<Bytes>,
     /// The rows of a table, by their keys.
     rows: State<Row>,
     groups: State<Group>,
@@ -93,7 +92,7 @@ struct Group {
 #[derive(Clone, Serialize, Deserialize)]
 struct Pass {
     ranks: usize,
-    /// The prefix of the group, and the place at which it continues.
+    /// The key in `sorted` at which it continues.
     next: Vec<u8>,
     /// True if rows have changed meanwhile. It still goes to the end, so that a busy first row does not hold up the last one.
     must_repeat: bool,
@@ -142,7 +141,7 @@ impl Transform for Top {
             rank,
             json,
             envelopes: Envelopes::new()?,
-            sorted: SortedRows::open("sorted")?,
+            sorted: State::open("sorted")?,
             rows: State::open(ROWS)?,
             groups: State::open("groups")?,
             outdated: State::open("outdated")?,
@@ -152,17 +151,6 @@ impl Transform for Top {
     }
 
     fn record(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
-        let outcome = self.handle(record, out);
-        self.sorted.end_record(outcome)
-    }
-
-    fn end_batch<'a>(&mut self, _: impl Iterator<Item = Record<'a>>, _: &mut Output<'_>) -> Result<()> {
-        self.sorted.end_call()
-    }
-}
-
-impl Top {
-    fn handle(&mut self, record: Record<'_>, out: &mut Output<'_>) -> Result<()> {
         self.made_with.check("another `by`, `order`, `limit` or `as`")?;
         if record.timer().is_some() {
             return self.work(&record, out);
@@ -185,7 +173,9 @@ impl Top {
             }
         }
     }
+}
 
+impl Top {
     /// Adds the row of a table, or without `key` an event.
     fn add(&mut self, record: &Record<'_>, key: Option<&[u8]>, origin: Origin) -> Result<()> {
         let value = record.json_object()?.to_string();
@@ -217,7 +207,7 @@ impl Top {
         }
         // No event moves up later.
         if self.touch(&name, &place, origin.at)? || key.is_some() {
-            self.sorted.put(&prefix_of(name.as_bytes()), &place, Bytes(value.into_bytes()))?;
+            self.sorted.put(sorted_key(name.as_bytes(), &place), Bytes(value.into_bytes()))?;
         }
         key.map_or(Ok(()), |key| self.rows.put(key, Row { origin, group: name, place }))
     }
@@ -225,7 +215,7 @@ impl Top {
     fn delete(&mut self, key: &[u8], at: i64) -> Result<()> {
         let Some(Row { group, place, .. }) = self.rows.get(key)? else { return Ok(()) };
         self.touch(&group, &place, at)?;
-        self.sorted.delete(&prefix_of(group.as_bytes()), &place)?;
+        self.sorted.delete(sorted_key(group.as_bytes(), &place))?;
         self.rows.delete(key)
     }
 
@@ -273,27 +263,21 @@ impl Top {
         let Pass { ranks, next, must_repeat } =
             group.pass.take().unwrap_or_else(|| Pass { ranks: 0, next: prefix.clone(), must_repeat: false });
         group.written.truncate(ranks);
-        let (mut ranked, mut rest) = (Vec::new(), None);
-        self.sorted.walk(&prefix, &next[prefix.len()..], |place, value| {
-            if *bytes >= STEP_BYTES {
-                rest = Some(place.to_vec());
-                return Ok(false);
-            }
-            *bytes += value.len();
-            ranked.push((place.to_vec(), value));
-            Ok(ranks + ranked.len() < self.limit)
-        })?;
-        let mut ranked = ranked.into_iter();
+        // A prefix ends with an ASCII character.
+        let mut end = prefix.clone();
+        end[prefix.len() - 1] += 1;
+        let mut entries = self.sorted.range(next, end)?.fuse();
         for rank in ranks + 1..=self.limit {
-            let (place, value) = ranked.next().unzip();
-            if let Some(place) = rest.take_if(|_| place.is_none()) {
+            let (mut place, value) = entries.next().transpose()?.unzip();
+            if let Some(next) = place.take_if(|_| *bytes >= STEP_BYTES) {
                 // The group stays outdated, and the next call continues here.
                 group.written.extend(before.iter().skip(rank - 1));
-                let pass = Some(Pass { ranks: rank - 1, next: [prefix, place].concat(), must_repeat });
+                let pass = Some(Pass { ranks: rank - 1, next, must_repeat });
                 return self.groups.put(name, Group { last: None, pass, ..group }).map(|()| 0);
             }
+            *bytes += value.as_ref().map_or(0, |value| value.len());
             let hash = value.as_ref().map(|value| first_bits(&sha256([&value[..]])));
-            group.last = place;
+            group.last = place.map(|place| place[prefix.len()..].to_vec());
             group.written.extend(hash);
             if hash.as_ref() == before.get(rank - 1) {
                 continue;
@@ -315,14 +299,9 @@ impl Top {
             row.set(&self.rank, &rank)?;
             output.header(RANK_HEADER, number).value(row.to_string()).emit()?;
         }
-        let behind = match &group.last {
-            // The rows of a table stay, because they can move up.
-            Some(last) if !group.is_of_table => {
-                self.sorted.places(&prefix, &[last, &[0][..]].concat(), STEP_ROWS)?
-            }
-            _ => Vec::new(),
-        };
-        behind.iter().try_for_each(|place| self.sorted.delete(&prefix, place))?;
+        let behind = entries.take(if group.is_of_table { 0 } else { STEP_ROWS }).map(|entry| Ok(entry?.0));
+        let behind = behind.collect::<Result<Vec<_>>>()?;
+        behind.iter().try_for_each(|key| self.sorted.delete(key))?;
         if behind.len() < STEP_ROWS && !must_repeat {
             self.outdated.delete(name)?;
         }
@@ -334,6 +313,10 @@ impl Top {
         }
         Ok(behind.len())
     }
+}
+
+fn sorted_key(group: &[u8], place: &[u8]) -> Vec<u8> {
+    [&prefix_of(group), place].concat()
 }
 
 #[cfg(test)]

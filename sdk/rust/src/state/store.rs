@@ -250,12 +250,6 @@ impl<T: Value> State<T> {
         Ok(Entries::new(&self.store, required(&start)?, Some(required(&end)?.to_vec())))
     }
 
-    /// Writes the changes of all stores to the host when the present record has ended, and so frees their memory. The SDK
-    /// does that by itself once it has read 8 MiB. Call it after you have put that much without reading it.
-    pub fn write_after_record(&self) {
-        self.store.call.cached(usize::MAX);
-    }
-
     /// Returns a number that is another one for each batch. Use it to look at a table once in a batch, and not for each record.
     #[must_use]
     pub fn call_number(&self) -> u64 {

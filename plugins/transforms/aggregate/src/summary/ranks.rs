@@ -1,13 +1,12 @@
 //! Adds a row of a table to the totals of its group, or takes it back.
 //!
-//! When a minimum or a leader leaves, the next one must be known. So all candidates are kept, the best one first.
+//! When a minimum or a leader leaves, the next one must be known. So all candidates are keys of a store, the best one first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use millstream_sdk::prelude::*;
 use record_identity::sha256;
-use row_bags::SortedRows;
 use serde::{Deserialize, Serialize};
 
 use super::{Measure, Reading, Summary};
@@ -38,11 +37,11 @@ pub(crate) struct Step<'a> {
     pub(crate) is_added: bool,
 }
 
-/// Each is kept by the hash of a group and a total.
+/// Each key begins with the hash of a group and a total.
 pub(crate) struct Ranks {
-    numbers: SortedRows<Number>,
-    times: SortedRows<(Moment, Json)>,
-    leaders: SortedRows<(Json, Number)>,
+    numbers: State<Number>,
+    times: State<(Moment, Json)>,
+    leaders: State<(Json, Number)>,
     /// The rows and the weight of each different value.
     members: State<(u64, Number)>,
 }
@@ -77,7 +76,7 @@ impl Step<'_> {
     /// Adds or removes the row as a candidate for an extreme. Replaces `best` if the row was that.
     fn rank<T: millstream_sdk::state::Value + PartialEq>(
         &self,
-        store: &mut SortedRows<T>,
+        store: &mut State<T>,
         measure: &Measure,
         (order, candidate): (Vec<u8>, T),
         best: &mut Option<T>,
@@ -85,15 +84,16 @@ impl Step<'_> {
         let is_descending = matches!(measure.kind, Kind::Max | Kind::Last);
         let prefix = self.prefix(measure);
         let directed = |order| if is_descending { inverted(order) } else { order };
-        let start = directed(order);
+        let start = [&prefix[..], &directed(order)].concat();
         let arrival = directed(self.offset.to_be_bytes().to_vec());
-        let place = [&start, &arrival, &sha256([self.row])[..HASH_BYTES], &[self.is_odd.into()]].concat();
+        let key = [&start, &arrival, &sha256([self.row])[..HASH_BYTES], &[self.is_odd.into()]].concat();
         if self.is_added {
-            return store.put(&prefix, &place, candidate);
+            return store.put(key, candidate);
         }
-        store.delete(&prefix, &place)?;
+        store.delete(key)?;
+        // Before `start`, a search would only step over deleted keys.
         if *best == Some(candidate) {
-            *best = store.first(&prefix, &start)?;
+            *best = store.range(start, end_of(&prefix))?.next().transpose()?.map(|(_, next)| next);
         }
         Ok(())
     }
@@ -102,24 +102,11 @@ impl Step<'_> {
 impl Ranks {
     pub(crate) fn open() -> Result<Self> {
         Ok(Self {
-            numbers: SortedRows::open("table.numbers")?,
-            times: SortedRows::open("table.times")?,
-            leaders: SortedRows::open("table.leaders")?,
+            numbers: State::open("table.numbers")?,
+            times: State::open("table.times")?,
+            leaders: State::open("table.leaders")?,
             members: State::open("table.members")?,
         })
-    }
-
-    /// Takes the outcome of a record, and returns it.
-    pub(crate) fn end_record(&mut self, outcome: Result<()>) -> Result<()> {
-        let outcome = self.numbers.end_record(outcome);
-        let outcome = self.times.end_record(outcome);
-        self.leaders.end_record(outcome)
-    }
-
-    pub(crate) fn end_call(&mut self) -> Result<()> {
-        self.numbers.end_call()?;
-        self.times.end_call()?;
-        self.leaders.end_call()
     }
 
     pub(crate) fn count(
@@ -212,29 +199,36 @@ impl Ranks {
         if measure.kind != Kind::Top {
             return Ok(());
         }
-        let rank = |value: &Json, weight: Number| [inverted(weight.order()), value.order()].concat();
+        let rank =
+            |value: &Json, weight: Number| [prefix.clone(), inverted(weight.order()), value.order()].concat();
         let leaders = &mut members.leaders;
-        // No member that is not listed comes before this place.
-        let last = leaders.last().map_or_default(|(last, weight)| rank(last, *weight));
+        // No member that is not listed comes before this key.
+        let last = leaders.last().map_or(prefix.clone(), |(last, weight)| rank(last, *weight));
         leaders.retain(|(leader, _)| leader != value);
         if rows_before > 0 {
-            self.leaders.delete(&prefix, &rank(value, weight_before))?;
+            self.leaders.delete(rank(value, weight_before))?;
         }
         if rows > 0 {
             let own = rank(value, weight);
             let place = leaders.partition_point(|(leader, weight)| rank(leader, *weight) < own);
             let is_leader = own <= last || members.count == leaders.len() as u64 + 1;
-            self.leaders.put(&prefix, &own, (value.clone(), weight))?;
+            self.leaders.put(own, (value.clone(), weight))?;
             if is_leader {
                 leaders.insert(place, (value.clone(), weight));
                 leaders.truncate(measure.shown);
             }
         }
         if leaders.len() < measure.shown && (leaders.len() as u64) < members.count {
-            leaders.extend(self.leaders.first(&prefix, &[last, vec![0]].concat())?);
+            let mut behind = self.leaders.range([last, vec![0]].concat(), end_of(&prefix))?;
+            leaders.extend(behind.next().transpose()?.map(|(_, next)| next));
         }
         Ok(())
     }
+}
+
+/// Returns a key behind all with this prefix. No order begins with 0 or 255.
+fn end_of(prefix: &[u8]) -> Vec<u8> {
+    [prefix, &[u8::MAX]].concat()
 }
 
 /// Reverses the order of keys of which none begins another.

@@ -68,7 +68,7 @@ fn all_values_equal_those_of_the_present_rows_as_events() {
             (0..50).map(|key| row(Input::null().key(key.to_string()))).collect(),
         );
         assert!(results.is_empty());
-        for store in ["", ".rows", ".groups", ".numbers.bags", ".times.bags", ".leaders.bags", ".members"] {
+        for store in ["", ".rows", ".groups", ".numbers", ".times", ".leaders", ".members"] {
             assert!(table.state(&format!("table{store}")).is_empty(), "{store}");
         }
     }

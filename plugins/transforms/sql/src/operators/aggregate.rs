@@ -5,12 +5,12 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 use millstream_sql_program::{Aggregate, Sort};
 use millstream_sql_value::{Value, read_int};
-use row_bags::{Bags, Entry, Map, entry};
 
 use crate::agenda::Due;
+use crate::bags::{Bags, Entry};
 use crate::context::{Context, Cursor, Operator, Task};
 use crate::group::Group;
-use crate::rows::{ONLY_KEY, decoded, malformed};
+use crate::rows::{Map, ONLY_KEY, decoded, entry, malformed};
 use crate::totals::Running;
 
 pub(super) struct Groups {

@@ -2,8 +2,8 @@
 //! retraction would then not cancel the row.
 
 use millstream_sdk::Result;
-use row_bags::{Bags, Entry};
 
+use crate::bags::{Bags, Entry};
 use crate::context::{Context, Cursor, Operator, Task};
 use crate::rows::decoded;
 

@@ -4,9 +4,9 @@ use millstream_sdk::Result;
 use millstream_sql_program::AsOf;
 use millstream_sql_program::wire::{NULL_KEY, RIGHT};
 use millstream_sql_value::{Value, read_int};
-use row_bags::{Bags, Entry};
 
 use crate::agenda::Due;
+use crate::bags::{Bags, Entry};
 use crate::context::{Context, Cursor, Operator, Task};
 use crate::rows::{Row, all_hold, decoded, malformed, ordered};
 

@@ -3,8 +3,8 @@
 use millstream_sdk::Result;
 use millstream_sql_value::Value;
 use record_identity::{hex, sha256};
-use row_bags::{Bags, Entry};
 
+use crate::bags::{Bags, Entry};
 use crate::context::{Context, Cursor, Operator, Task};
 use crate::rows::decoded;
 

@@ -9,11 +9,12 @@ use millstream_sdk::Result;
 use millstream_sql_program::wire::{NULL_KEY, RIGHT, read_row};
 use millstream_sql_program::{Join, JoinKind, Within};
 use millstream_sql_value::Value;
-use row_bags::{Bags, Entry, too_many};
 
 use crate::agenda::Due;
+use crate::bags::{Bags, Entry};
 use crate::context::{Context, Cursor, Operator, Task};
 use crate::rows::{Row, all_hold, decoded, first_number, malformed, ordered};
+use crate::totals::too_many;
 
 const LEFT: usize = 0;
 /// The deadline of a waiting row is named by its sequence number and its key.

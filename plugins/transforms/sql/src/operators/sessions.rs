@@ -3,9 +3,9 @@
 use millstream_sdk::Result;
 use millstream_sql_program::Sessions;
 use millstream_sql_value::Value;
-use row_bags::{Bags, Entry};
 
 use crate::agenda::Due;
+use crate::bags::{Bags, Entry};
 use crate::context::{Context, Cursor, Operator, Task};
 use crate::rows::{decoded, first_number, ordered};
 

@@ -5,11 +5,11 @@
 use millstream_sdk::{Error, Result};
 use millstream_sql_program::Top;
 use millstream_sql_value::{Failure, Value};
-use row_bags::{Bags, Entry, Map};
 
 use crate::agenda::Due;
+use crate::bags::{Bags, Entry};
 use crate::context::{Context, Cursor, Operator, Task};
-use crate::rows::{decoded, malformed};
+use crate::rows::{Map, decoded, malformed};
 
 /// One call may have to take all of its rows back, and write them again.
 const LIST_BYTES_MAX: i64 = 12_000_000;

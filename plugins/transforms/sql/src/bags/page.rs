@@ -6,24 +6,24 @@ use std::ops::Range;
 use millstream_sdk::Result;
 use millstream_sql_value::{append, read_bytes, read_int, write_bytes, write_int};
 
-use crate::map::compare;
+use crate::rows;
 
 /// A larger page is split. Each change writes a whole page to the changelog.
 const PAGE_BYTES: usize = 2048;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Entry<'a> {
+pub(crate) struct Entry<'a> {
     /// Identifies the entry, and gives it its place.
-    pub member: &'a [u8],
-    pub payload: &'a [u8],
+    pub(crate) member: &'a [u8],
+    pub(crate) payload: &'a [u8],
     /// The entry exists while this is positive.
-    pub count: i64,
+    pub(crate) count: i64,
     /// A number of the operator's choice.
-    pub mark: i64,
+    pub(crate) mark: i64,
 }
 
 impl<'a> Entry<'a> {
-    pub fn once(member: &'a [u8], payload: &'a [u8]) -> Self {
+    pub(crate) fn once(member: &'a [u8], payload: &'a [u8]) -> Self {
         Self { member, payload, count: 1, mark: 0 }
     }
 
@@ -38,7 +38,7 @@ impl<'a> Entry<'a> {
     }
 
     /// Replaces `out`, which stays empty if the entry does not exist.
-    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+    pub(super) fn write(&self, out: &mut Vec<u8>) {
         out.clear();
         if self.count > 0 {
             write_bytes(out, self.member);
@@ -50,20 +50,20 @@ impl<'a> Entry<'a> {
 }
 
 #[derive(Default)]
-pub(crate) struct Page {
+pub(super) struct Page {
     /// Smaller members belong to earlier pages.
-    pub(crate) lower: Vec<u8>,
+    pub(super) lower: Vec<u8>,
     /// It can have entries that were replaced.
     bytes: Vec<u8>,
     places: Vec<Range<usize>>,
     /// The bytes of the present entries.
     size: usize,
-    pub(crate) is_changed: bool,
-    pub(crate) is_stored: bool,
+    pub(super) is_changed: bool,
+    pub(super) is_stored: bool,
 }
 
 impl Page {
-    pub(crate) fn read(bytes: Vec<u8>) -> Option<Self> {
+    pub(super) fn read(bytes: Vec<u8>) -> Option<Self> {
         let mut rest = &bytes[..];
         let lower = read_bytes(&mut rest)?.to_vec();
         let size = rest.len();
@@ -76,7 +76,7 @@ impl Page {
         Some(Self { lower, bytes, places, size, is_changed: false, is_stored: true })
     }
 
-    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+    pub(super) fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.lower.len() + self.size + 4);
         write_bytes(&mut bytes, &self.lower);
         for run in self.places.chunk_by(|one, next| one.end == next.start) {
@@ -85,23 +85,23 @@ impl Page {
         bytes
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.places.is_empty()
     }
 
     #[inline(always)]
-    pub(crate) fn get(&self, index: usize) -> Option<Entry<'_>> {
+    pub(super) fn get(&self, index: usize) -> Option<Entry<'_>> {
         Entry::read(&mut &self.bytes[self.places.get(index)?.clone()])
     }
 
     /// Returns the index of a member, or else the one that it would get.
-    pub(crate) fn search(&self, member: &[u8]) -> Result<usize, usize> {
+    pub(super) fn search(&self, member: &[u8]) -> Result<usize, usize> {
         let mut candidates = 0..self.places.len();
         // Most members are times or sequence numbers, so the last entry is tried first.
         let mut index = candidates.end.saturating_sub(1);
         while !candidates.is_empty() {
             let known = read_bytes(&mut &self.bytes[self.places[index].start..]).unwrap_or_default();
-            match compare(known, member) {
+            match rows::compare(known, member) {
                 Ordering::Less => candidates.start = index + 1,
                 Ordering::Equal => return Ok(index),
                 Ordering::Greater => candidates.end = index,
@@ -112,7 +112,7 @@ impl Page {
     }
 
     /// Visits the entries from an index on, as `Bags::walk` does.
-    pub(crate) fn walk(
+    pub(super) fn walk(
         &mut self,
         first: usize,
         scratch: &mut Vec<u8>,
@@ -146,7 +146,7 @@ impl Page {
     }
 
     /// Replaces or inserts an entry, at a result of [`Self::search`]. Empty bytes remove it.
-    pub(crate) fn set(&mut self, found: Result<usize, usize>, entry: &[u8]) {
+    pub(super) fn set(&mut self, found: Result<usize, usize>, entry: &[u8]) {
         self.is_changed = true;
         let new = self.bytes.len()..self.bytes.len() + entry.len();
         match found {
@@ -162,12 +162,12 @@ impl Page {
         self.size += entry.len();
     }
 
-    pub(crate) fn is_too_large(&self) -> bool {
+    pub(super) fn is_too_large(&self) -> bool {
         self.size > PAGE_BYTES
     }
 
     /// If the page is too large, moves the entries before `index` to a new one. That ends at the new `lower` of this one.
-    pub(crate) fn split(&mut self, index: usize) -> Option<Self> {
+    pub(super) fn split(&mut self, index: usize) -> Option<Self> {
         if !self.is_too_large() {
             return None;
         }
@@ -185,7 +185,7 @@ impl Page {
     }
 
     /// Returns the places at which to split the page after an insertion, one after the other.
-    pub(crate) fn cuts(&self, inserted: usize) -> [usize; 2] {
+    pub(super) fn cuts(&self, inserted: usize) -> [usize; 2] {
         let is_large = self.places.get(inserted).is_some_and(|place| place.len() > PAGE_BYTES / 2);
         if is_large || inserted == 0 || inserted + 1 == self.places.len() {
             [inserted, 1]
