@@ -511,8 +511,11 @@ impl<'a> Planner<'a> {
 
     /// Reports a compacted copy in which nothing deletes a row that is dropped, or that gets another key or topic.
     fn check_compacted_outputs(&mut self, part: &StageDefinition, edge: &Edge) {
-        let is_copy = part.reading.stated != Some(Kind::Events)
-            && self.plugins_of(part).iter().all(|plugin| plugin.writes.is_none() && plugin.groups.is_none());
+        // The first edition leaves `dedupe` and the like alone.
+        let copies = |plugin: &Description| {
+            plugin.writes.is_none() && (plugin.groups.is_none() || self.spec.edition > 1)
+        };
+        let is_copy = part.reading.stated != Some(Kind::Events) && self.plugins_of(part).iter().all(copies);
         // A view names its source in `to`, but does not write it.
         let kept = part.to.iter().find(|(to, _)| writes(part, to) && self.facts.compacted.contains(to));
         let Some((topic, place)) = kept.filter(|_| is_copy && edge.kind == Some(Kind::Updates)) else {

@@ -19,6 +19,7 @@ fn check(parts: &str, expected: &str) {
         "window": {"groups": "key", "takes": "events", "writes": "events", "has_state": true},
         "pair": {"groups": "key", "writes": "events", "has_state": true},
         "join": {"groups": "key", "writes": "events", "joins": true, "has_state": true},
+        "first": {"groups": {"equal": ["a"]}, "has_state": true},
         "capture": {"writes": "table", "marks_changes": true},
         "as_of": {"groups": "key", "writes": "events", "versions_of": "rates", "has_state": true},
         "uncounted": {"writes": "events", "state_sets": "n"},
@@ -206,9 +207,13 @@ fn edition_2_refuses_a_doubt_until_the_file_decides_it() {
     let join = "stages: {s: {from: rows, read: table, plugin: join, to: out}}";
     check(join, "Warning");
     check(&format!("edition: 2, {join}"), "Error");
-    let copy = "stages: {a: {from: rows, plugin: move, to: x}, b: {from: x, to: latest}}";
-    check(copy, "");
-    check(&format!("edition: 2, {copy}"), "Error");
+    for copy in [
+        "a: {from: rows, plugin: move, to: x}, b: {from: x, to: latest}",
+        "a: {from: rows, plugin: first, to: latest}",
+    ] {
+        check(&format!("stages: {{{copy}}}"), "");
+        check(&format!("edition: 2, stages: {{{copy}}}"), "Error");
+    }
 }
 
 #[test]
