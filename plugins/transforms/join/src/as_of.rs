@@ -22,6 +22,9 @@ pub(crate) const WAKE: &[u8] = b"\0as-of";
 /// The value of a version that deletes its row.
 const DELETED: &str = "null";
 
+/// The time of a version as bytes that sort the latest one first, and its JSON.
+type Version = (Vec<u8>, Vec<u8>);
+
 pub(crate) struct AsOf {
     plan: Plan,
     made_with: MadeWith,
@@ -160,26 +163,26 @@ impl AsOf {
         }
         self.answered.update(shortest, |latest| held.at.max(latest.unwrap_or(0)))?;
         for prefix in own.spelling().map(prefix_of).as_deref().into_iter().chain([shortest]) {
-            if let Some(partner) = self.partner_in(prefix, held.at, own)? {
+            if let Some((_, partner)) = self.partner_in(prefix, held.at, own)? {
                 return Ok(partner);
             }
         }
+        let mut others = Vec::new();
         if own.is_number() {
             for spelling in self.spellings.get(shortest)?.unwrap_or_default() {
-                if let Some(partner) = self.partner_in(&prefix_of(&spelling), held.at, own)? {
-                    return Ok(partner);
-                }
+                others.extend(self.partner_in(&prefix_of(&spelling), held.at, own)?);
             }
         }
-        Ok(DELETED.into())
+        Ok(others.into_iter().min().map_or_else(|| DELETED.into(), |(_, latest)| latest))
     }
 
     /// Returns the version that one spelling of a key had at a time, if that equals the record's key and is no delete.
-    fn partner_in(&self, prefix: &[u8], at: i64, own: Written<'_>) -> Result<Option<Vec<u8>>> {
+    fn partner_in(&self, prefix: &[u8], at: i64, own: Written<'_>) -> Result<Option<Version>> {
         let earlier = self.versions.range(version_key(prefix, at), [prefix, b"!"].concat())?;
-        let Some((_, stored)) = earlier.expecting(1).next().transpose()? else { return Ok(None) };
+        let Some((key, stored)) = earlier.expecting(1).next().transpose()? else { return Ok(None) };
         let (written, value) = Written::split(&stored);
-        Ok((own.equals(written) && value != DELETED.as_bytes()).then(|| value.to_vec()))
+        let is_partner = own.equals(written) && value != DELETED.as_bytes();
+        Ok(is_partner.then(|| (key[prefix.len()..].to_vec(), value.to_vec())))
     }
 }
 

@@ -74,6 +74,7 @@ fn a_number_gets_the_version_of_another_spelling_unless_it_has_its_own() {
         ["1.100: 1.100 -", "1.10: 1.10 1.10", "1.1: 1.1 1.1", "1.1: number 1.1"]
     );
     assert_eq!(results_of(AS_OF, &["number", "1.1"], &["1.10"]), ["1.1: 1.1 -", "1.1: number 1.10"]);
+    assert_eq!(results_of(AS_OF, &["number"], &["1.10", "1.1000", "1.100"]), ["1.1: number 1.100"]);
     assert_eq!(results_of(AS_OF, &["1.1", "1.10"], &["number"]), ["1.10: 1.10 number", "1.1: 1.1 number"]);
     assert_eq!(results_of(AS_OF, &["1.10"], &["number", "1.10"]), ["1.10: 1.10 1.10"]);
 }
