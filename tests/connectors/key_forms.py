@@ -320,6 +320,18 @@ def test_the_by_of_a_stage_keeps_the_type_of_its_field(node):
             assert_no_shuffle_headers(node, f"{name}.{stage}")
 
 
+def test_a_plugin_before_a_join_gets_the_key_as_it_was_written(node):
+    timed = by_time("in", "b", ("k", "$key"))
+    plugins = [builtin("jq", program=". + {key: $key}"), {key: timed.pop(key) for key in ("plugin", "config")}]
+    apply(node, "seen", {"pairs": timed | {"plugins": plugins}}, {"@b": EVENTS})
+    send(node, "seen.b", [(key, {}) for key in ("1.10", '{"id": 7}', '"2.50"')])
+    send(node, "seen.in", enumerate({"k": k} for k in (1.1, "1.1", "1.10", 7, 2.5)))
+    node.run("pipeline", "flush", "seen")
+    found = sorted((key, row["a"]["key"], row["b"]["key"]) for key, row in results(node, "seen.pairs"))
+    equal([("1.1", "1.1", "1.10"), ("1.10", "1.10", "1.10"), ("2.5", "2.5", '"2.50"'), ("7", "7", '{"id": 7}')], found)
+    assert_no_shuffle_headers(node, "seen.pairs")
+
+
 @not_in_gate
 def test_a_lookup_pairs_columns_by_name(node):
     stages = {"totals": totals(["day", "shop"]), "query": {"sql": query("day, shop").replace("sales", '"@in"')}}

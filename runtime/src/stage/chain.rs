@@ -4,6 +4,7 @@ mod captured;
 pub(super) mod crash_lines;
 mod deletes;
 mod functions;
+mod key_forms;
 pub(super) mod lost_origins;
 mod narrow;
 mod numbers;
@@ -35,8 +36,7 @@ use crate::outputs::{OutputRecord, Transformed};
 use crate::plugin::{
     CallUsage, Instance, InstanceConfig, InstanceUsage, Plugin, PluginError, StartError, VersionUsage,
 };
-use crate::stage::output::repartition::pass_number_marks;
-use crate::stage::{Numbering, REPARTITION_PREFIX, has_bit};
+use crate::stage::{Numbering, has_bit};
 use crate::state::{
     Admission, KeyCheck, KeyPlaces, PartitionState, StageStates, StateCall, StateChanges, StateError,
     timers_of,
@@ -411,7 +411,11 @@ impl Chain {
                     .begin_state(call.noting(self.key_check.iter().flat_map(|check| check.tables())));
             }
             let arguments = link.is_function.then(|| functions::arguments(current));
-            let given = arguments.as_ref().unwrap_or(current);
+            // A join reads the marks of its shuffle, and removes them itself.
+            let is_join = link.description.joins || link.description.joins_tables();
+            let written = (!is_join && key_forms::may_have_marks(&input.topic, current))
+                .then(|| key_forms::with_written_keys(current));
+            let given = arguments.as_ref().or(written.as_ref()).unwrap_or(current);
             let result =
                 link.call_without_rejected_rows(given, input.len() == 1, &self.topics, &self.clock).await;
             // The changes are taken even after an error: a state that is in use can't be closed, and this instance may
@@ -439,9 +443,8 @@ impl Chain {
             if let Some(arguments) = &arguments {
                 link.out = functions::results(current, arguments, &link.out);
             }
-            // A join removes the marks itself, because its timers write records of earlier calls.
-            if !link.description.joins && input.topic.starts_with(REPARTITION_PREFIX) {
-                pass_number_marks(current, link.description.looks_up.is_some(), &mut link.out);
+            if let Some(written) = &written {
+                key_forms::restore(current, written, link.description.looks_up.is_some(), &mut link.out);
             }
             link.deleter.complete(current, &mut link.out).map_err(stop)?;
             link.mark_rejected(current, &self.topics, &self.clock).await.map_err(|error| (index, error))?;

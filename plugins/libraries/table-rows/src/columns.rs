@@ -10,8 +10,6 @@ use serde_json::value::RawValue;
 pub const COLUMNS_HEADER: &str = "__by.columns";
 /// The same names in the order in which a query selects them. Its keys have them in the order of its input.
 pub const SELECTED_HEADER: &str = "__by.selected";
-/// The key that a record had before the shuffle of a join gave it its plain key.
-pub const WRITTEN_HEADER: &str = "__by.written";
 
 /// Returns the JSON of each value of a key that is an array.
 pub fn values_of(key: &[u8]) -> Option<Vec<&str>> {

@@ -3,11 +3,10 @@
 //! A result has the key of its row in the main table, and that key decides its partition. So only one task ever writes it,
 //! even if its foreign key changes. For that, each partition has all rows of a table that a foreign key refers to.
 
-use millstream_sdk::description::{Origin, ROW_HEADER};
+use millstream_sdk::description::{Origin, ROW_HEADER, WRITTEN_HEADER};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, Expected, JsonFields};
 use serde::{Deserialize, Serialize};
-use table_rows::columns::WRITTEN_HEADER;
 use table_rows::{
     MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, check_same_partition, check_same_table,
     check_whole, continue_at_once, key_of_values, origin_of, plain_key, prefix_of, with_key_parts,

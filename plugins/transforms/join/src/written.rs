@@ -8,9 +8,8 @@
 
 use std::borrow::Cow;
 
-use millstream_sdk::description::NUMBER_HEADER;
+use millstream_sdk::description::{NUMBER_HEADER, WRITTEN_HEADER};
 use millstream_sdk::{Record, RecordBuilder};
-use table_rows::columns::WRITTEN_HEADER;
 
 use crate::text::Reader;
 

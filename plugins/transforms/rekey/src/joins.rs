@@ -1,12 +1,12 @@
 //! The keys with which records reach a join.
 
 use millstream_sdk::RecordBuilder;
-use millstream_sdk::description::NUMBER_HEADER;
+use millstream_sdk::description::{NUMBER_HEADER, WRITTEN_HEADER};
 use millstream_sdk::prelude::*;
 use millstream_value::key::number_in;
 use record_identity::ignores_quotes;
 use serde_json::Value;
-use table_rows::columns::{COLUMNS_HEADER, SELECTED_HEADER, WRITTEN_HEADER};
+use table_rows::columns::{COLUMNS_HEADER, SELECTED_HEADER};
 use table_rows::{plain_key, shuffle};
 
 use crate::columns::Columns;

@@ -25,13 +25,15 @@ use std::collections::BTreeMap;
 
 use columns::Columns;
 use joins::KeyType;
-use millstream_sdk::description::{CHANGE_HEADER, Description, Keys, NUMBER_HEADER, ROW_HEADER, Reads};
+use millstream_sdk::description::{
+    CHANGE_HEADER, Description, Keys, NUMBER_HEADER, ROW_HEADER, Reads, WRITTEN_HEADER,
+};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{FieldPath, JsonFields, RecordBuilder};
 use millstream_value::key::number_in;
 use record_identity::{By as Paths, Identity, Missing, key_of_value, key_part};
 use serde::Deserialize;
-use table_rows::columns::{COLUMNS_HEADER, SELECTED_HEADER, WRITTEN_HEADER};
+use table_rows::columns::{COLUMNS_HEADER, SELECTED_HEADER};
 use table_rows::shuffle::{Change, Envelopes, KEY_HEADER};
 use table_rows::twins;
 

@@ -9,13 +9,12 @@
 
 use std::sync::Arc;
 
-use millstream_description::{NUMBER_HEADER, ROW_HEADER};
+use millstream_description::ROW_HEADER;
 use millstream_record::{Header, Headers};
 
 use crate::batch::{InputBatch, Source, put_body};
 use crate::outputs::{OutputRecord, Transformed};
 use crate::stage::chain::next_input;
-use crate::stage::output::assemble::parsed;
 use crate::stage::{KEY_HEADER, REPARTITION_PREFIX, SOURCE_HEADER};
 
 /// Moves the source headers of a batch from a repartition topic to [`InputBatch::source`], and its key headers to the
@@ -62,25 +61,6 @@ fn source_in(headers: Headers<'_>) -> Option<(&str, i32, i64)> {
 /// Removes the header with which a producer could pass its record off as one from the shuffle of a table.
 pub(crate) fn without_row_marks(input: InputBatch) -> InputBatch {
     without_header(&input, ROW_HEADER).map_or(input, |plain| InputBatch { lineage: Vec::new(), ..plain })
-}
-
-/// Lets [`NUMBER_HEADER`] pass a plugin as long as the key is unchanged, whatever the plugin does with headers. Behind the
-/// plugin that `has_used` it, it is removed.
-pub(in crate::stage) fn pass_number_marks(input: &InputBatch, has_used: bool, out: &mut Transformed) {
-    const NAME: &[u8] = NUMBER_HEADER.as_bytes();
-    if !input.may_have_header(NUMBER_HEADER) {
-        return;
-    }
-    let mut payload = Vec::with_capacity(out.payload.len());
-    for output in &mut out.outputs {
-        let before = input.body(&input.records[output.index as usize]);
-        let (key_before, _, headers_before) = parsed(before).fields();
-        let (key, value, headers) = parsed(output.body.map_or(before, |span| span.of(&out.payload))).fields();
-        let mark = headers_before.last_of(NAME).filter(|_| !has_used && key == key_before);
-        let others = headers.filter(|header| header.key != NAME);
-        output.body = Some(put_body(&mut payload, key, value, others.chain(mark)));
-    }
-    out.payload = payload;
 }
 
 /// Returns `None` if no record has the header.
