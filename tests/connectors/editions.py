@@ -3,8 +3,10 @@
 import json
 from collections import Counter
 
+from lost_input import configure
+
 from changing_rows import builtin
-from checks import chosen_platforms, equal, eventually, not_in_gate, run_tests, until_equal
+from checks import chosen_platforms, equal, not_in_gate, run_tests, until_equal
 from key_columns import TABLE, rows, send
 from node import Node
 from platforms import Cluster, Workers
@@ -117,7 +119,13 @@ def test_readers_of_composite_keys_find_both_spellings_or_are_refused(node):
     assert done.returncode != 0 and 'write "edition: 2"' in done.stdout + done.stderr, done
 
 
-def test_a_warning_about_a_result_is_an_error_until_the_file_decides(node):
+def test_a_warning_about_a_result_is_an_error_until_the_file_decides(_):
+    # A worker validates only the pipeline that it runs.
+    with Node() as node:
+        check_doubts(node)
+
+
+def check_doubts(node):
     columns = {"columns": "id bigint PRIMARY KEY, n bigint"}
     topics = {"d.events": columns | {"kind": "events"}, "d.plain": columns, "d.out": {}}
     topics |= dict.fromkeys(["d.rows", "d.copy"], columns | {"config": {"cleanup.policy": "compact"}})
@@ -135,13 +143,21 @@ def test_a_warning_about_a_result_is_an_error_until_the_file_decides(node):
 
 
 @not_in_gate
-def test_a_stage_stops_when_its_versions_become_compacted(node):
+def test_a_pipeline_stops_when_its_input_becomes_compacted(node):
     join = builtin("join", topics=["v.a", "v.b"], as_of="v.b") | {"from": ["v.a", "v.b"], "to": "v.out"}
-    topics = {"v.a": {}, "v.b": {}, "v.out": {}}
-    node.apply({"pipeline": "v", "edition": 2, "topics": topics, "stages": {"s": join}})
-    node.run("topic", "alter", "v.b", "--config", "cleanup.policy=compact")
-    reason = "misses the versions of v.b that compaction has removed"
-    eventually(lambda: reason in node.attempt("status", "--json").stdout, reason)
+    query = 'SELECT r.n FROM "v.a" e JOIN "v.b" FOR SYSTEM_TIME AS OF e._timestamp AS r ON r._key = e._key'
+    stages = {"join": join, "query": {"sql": query, "to": "v.rows"}, "copy": {"from": "v.b", "to": "v.copy"}}
+    topics = {"v.a": {"columns": "n int"}, "v.b": {"columns": "n int", "kind": "table"}}
+    topics |= {"v.out": {}, "v.rows": {}, "v.copy": {}}
+    node.apply({"pipeline": "v", "edition": 2, "topics": topics, "stages": stages})
+    configure(node, "v.b", {"cleanup.policy": "compact"})
+
+    def stopped():
+        parts = json.loads(node.attempt("status", "--json").stdout)["stages"]
+        failed = [part for part in parts if part["state"] == "failed" and "millstream plan FILE" in part["reason"]]
+        return {part["stage"].split(".")[0] for part in failed}
+
+    until_equal(stopped, {"join", "query"}, "the stages that need all versions")
     node.run("pipeline", "delete", "v")
 
 
