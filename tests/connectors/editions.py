@@ -154,8 +154,9 @@ def test_a_pipeline_stops_when_its_input_becomes_compacted(node):
 
     def stopped():
         parts = json.loads(node.attempt("status", "--json").stdout)["stages"]
-        failed = [part for part in parts if part["state"] == "failed" and "millstream plan FILE" in part["reason"]]
-        return {part["stage"].split(".")[0] for part in failed}
+        failed = [(part["stage"].split(".")[0], part["reason"]) for part in parts if part["state"] == "failed"]
+        reasons = {"join": "that compaction has removed", "query": "was planned for another kind of input"}
+        return {stage for stage, reason in failed if reasons.get(stage, "") in reason}
 
     until_equal(stopped, {"join", "query"}, "the stages that need all versions")
     node.run("pipeline", "delete", "v")

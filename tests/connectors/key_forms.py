@@ -265,13 +265,17 @@ def test_a_lookup_finds_plain_keys_by_other_spellings(node):
 def test_a_lookup_by_key_finds_a_whole_number_with_a_fraction(node):
     for edition in (1, 2):
         name, look = f"zeros{edition}", builtin("enrich", table="t") | {"tables": {"t": "@t"}}
-        apply(node, name, {"key": look}, {"@t": TABLE}, edition=edition)
+        apply(node, name, {"key": look, "field": look | {"by": "k"}}, {"@t": TABLE}, edition=edition)
         send(node, f"{name}.t", [(key, key) for key in ("12.0", "13", "14", "14.0", "1.10", "1e2")])
-        send(node, f"{name}.in", [(key, {}) for key in ("12", "13.0", "14.0", "100", "2.5")])
-        expected = {"12": "12.0", "13.0": "13", "14.0": "14.0", "100": None, "2.5": None}
-        until_equal(lambda of=f"{name}.key": {key: row["t"] for key, row in rows(node, of).items()}, expected, name)
-        send(node, f"{name}.in", [("1.1", {})])
-    until_equal(lambda: rows(node, "zeros1.key").get("1.1"), {"t": None}, "edition 1 compares texts")
+        send(node, f"{name}.in", [(key, {"k": float(key)}) for key in ("12", "13.0", "14.0", "100", "2.5")])
+        both = {"12": "12.0", "2.5": None}
+        by_key, by_field = {"13.0": "13", "14.0": "14.0", "100": None}, {"13": "13", "14": "14", "100": "1e2"}
+        for stage, expected in (("key", by_key), ("field", by_field)):
+            topic = f"{name}.{stage}"
+            until_equal(lambda of=topic: {key: row["t"] for key, row in rows(node, of).items()}, both | expected, topic)
+        send(node, f"{name}.in", [("1.1", {"k": 1.1})])
+        until_equal(lambda of=f"{name}.field": rows(node, of).get("1.1"), {"k": 1.1, "t": "1.10"}, "it is a number")
+    until_equal(lambda: rows(node, "zeros1.key").get("1.1"), {"k": 1.1, "t": None}, "edition 1 compares texts")
     expect_stop(node, "has the key 1.1 only with other zeros")
     equal(5, len(rows(node, "zeros2.key")))
     node.run("pipeline", "delete", "zeros2")
