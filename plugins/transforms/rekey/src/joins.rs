@@ -11,10 +11,10 @@ use table_rows::{plain_key, shuffle};
 
 use crate::columns::Columns;
 
-/// What a join is told about the type of a key.
+/// The type of a key, as the shuffle tells it to a join.
 #[derive(Clone, Copy)]
 pub(crate) enum KeyType {
-    /// Nothing, because it does not compare fields with the keys of producers.
+    /// The join needs no type, because it does not compare fields with the keys of producers.
     Untold,
     Number,
     /// A field that is not a number, or the record's own key.
