@@ -324,6 +324,100 @@ def test_the_by_of_a_stage_keeps_the_type_of_its_field(node):
             assert_no_shuffle_headers(node, f"{name}.{stage}")
 
 
+# A field, and the group among these that it equals.
+GROUPS = [None, "7.0", "1.10", 1.5, 8, '"x"', '{"id":9}', "y", True]
+WANTED = [(7, None), (7.0, None), ("7.0", "7.0"), (1.1, None), ("1.10", "1.10"), (1.5, 1.5), ("1.50", None)]
+WANTED += [("8", 8), ("null", None), ("x", None), ('"x"', '"x"'), ('"y"', None), ("y", "y"), ("true", True)]
+
+
+def readers_of(table):
+    look = {"from": "@later", "read": "events", "tables": {"t": f"@{table}"}}
+    return {
+        f"config_{table}": builtin("enrich", table="t", by="k", **{"as": "b"}) | look,
+        f"stage_{table}": builtin("enrich", table="t", **{"as": "b"}) | look | {"by": "k"},
+        f"foreign_{table}": join("later", table, by={"a": "k"}, unmatched="a"),
+    }
+
+
+def found_groups(node, topic):
+    """Returns the group that each record has found, in a list, so that no row differs from the group null."""
+    all_rows = rows(node, topic).values() if "foreign" in topic else [row for _, row in results(node, topic)]
+    return {row.get("a", row)["n"]: row["b"] and [row["b"].get("k")] for row in all_rows}
+
+
+def test_a_field_finds_only_its_own_value_among_the_keys_of_a_stage(node):
+    text_query = 'SELECT k, count(*) AS n FROM "@texts" GROUP BY k'
+    writers = {"totals": totals("k"), "query": {"sql": text_query}, "keyed": {"from": "@some", "by": "k"}}
+    texts = [k for k in GROUPS if k is None or isinstance(k, str)]
+    groups_in = {"totals": GROUPS, "query": texts, "keyed": GROUPS[1:]}
+    topics = {"@later": TABLE, "@some": EVENTS, "@texts": EVENTS | {"columns": "k text"}}
+    topics |= {f"@{table}": TABLE for table in writers}
+    for edition in (1, 2):
+        name, readers = f"own{edition}", {one: of for table in writers for one, of in readers_of(table).items()}
+        apply(node, name, writers | readers, topics, edition=edition)
+        for topic, table in (("in", "totals"), ("texts", "query"), ("some", "keyed")):
+            send(node, f"{name}.{topic}", enumerate({"k": k, "total": 1} for k in groups_in[table]))
+        node.run("pipeline", "flush", name)
+        # A stage's `by` writes an object like its text, so only totals and queries can tell them apart.
+        wanted = [*WANTED, (9, None)]
+        send(node, f"{name}.later", enumerate({"n": n, "k": k} for n, (k, _) in enumerate(wanted)))
+        for reader in readers:
+            table = reader.split("_")[1]
+            expected = {n: [k] if k is not None and k in groups_in[table] else None for n, (_, k) in enumerate(wanted)}
+            if table == "keyed":
+                del expected[len(WANTED)]
+
+            def found(topic=f"{name}.{reader}", expected=expected):
+                return {n: group for n, group in found_groups(node, topic).items() if n in expected}
+
+            until_equal(found, expected, f"{name}.{reader}")
+        node.run("pipeline", "delete", name)
+
+
+@not_in_gate
+def test_a_text_finds_its_own_group_beside_its_twin(node):
+    readers = readers_of("totals")
+    del readers["foreign_totals"]
+    apply(node, "twin", {"totals": totals("k")} | readers, {"@later": TABLE, "@totals": TABLE})
+    send(node, "twin.in", enumerate({"k": k, "total": 1} for k in (None, "null", 7, "7", '["8"]')))
+    node.run("pipeline", "flush", "twin")
+    wanted = [("null", ["null"]), (7, [7]), ("7", ["7"]), ("8", None), ('["8"]', ['["8"]']), ('["7"]', None)]
+    send(node, "twin.later", enumerate({"n": n, "k": k} for n, (k, _) in enumerate(wanted)))
+    for reader in readers:
+        until_equal(lambda of=f"twin.{reader}": found_groups(node, of), dict(enumerate(k for _, k in wanted)), reader)
+
+
+@not_in_gate
+def test_the_text_null_stops_at_a_row_that_does_not_show_its_group(node):
+    counts = {"plugins": [totals("k"), builtin("jq", program="{total}")]}
+    for at, (reader, stage) in enumerate(readers_of("totals").items()):
+        name = f"hidden{at}"
+        apply(node, name, {"totals": counts, reader: stage}, {"@later": TABLE, "@totals": TABLE}, edition=2)
+        send(node, f"{name}.in", enumerate({"k": k, "total": 1} for k in (None, "a")))
+        node.run("pipeline", "flush", name)
+        send(node, f"{name}.later", [(0, {"n": 0, "k": "a"})])
+        until_equal(lambda of=f"{name}.{reader}": found_groups(node, of), {0: [None]}, "other texts find their rows")
+        send(node, f"{name}.later", [(1, {"n": 1, "k": "null"})])
+        expect_stop(node, "may belong to another group")
+        node.run("pipeline", "delete", name)
+
+
+@not_in_gate
+def test_a_reader_stops_if_its_table_gets_a_writer_later(node):
+    readers = readers_of("totals")
+    file = pipeline("first", readers, {"@later": TABLE, "@totals": TABLE}, edition=2)
+    node.apply(file)
+    stage = totals("k") | {"from": "first.in", "to": "first.totals"}
+    node.apply({"pipeline": "writer", "edition": 2, "stages": {"totals": stage}})
+    send(node, "first.in", enumerate({"k": k, "total": 1} for k in ("7.0", 8)))
+    node.run("pipeline", "flush", "writer")
+    send(node, "first.later", enumerate({"n": n, "k": k} for n, k in enumerate((7, 8))))
+    expect_stop(node, "or another writer")
+    node.apply(file)
+    for reader in readers:
+        until_equal(lambda of=f"first.{reader}": found_groups(node, of), {0: None, 1: [8]}, reader)
+
+
 def test_a_plugin_before_a_join_gets_the_key_as_it_was_written(node):
     timed = by_time("in", "b", ("k", "$key"))
     plugins = [builtin("jq", program=". + {key: $key}"), {key: timed.pop(key) for key in ("plugin", "config")}]

@@ -2,7 +2,7 @@
 
 mod equal_keys;
 
-pub use self::equal_keys::{EqualKeys, KeyNames};
+pub use self::equal_keys::{EqualKeys, KeyNames, KeyWriter};
 
 use std::time::Duration;
 

@@ -10,9 +10,10 @@ use std::fmt;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use millstream_description::Origin;
-use millstream_planner::stage::EqualKeys;
+use millstream_planner::stage::{EqualKeys, KeyWriter};
 use millstream_port::StateError;
 use millstream_value::key::{is_shortest_value, moved_places, number_in};
+use millstream_value::twins::{self, Group};
 use millstream_value::{Decimal, nesting};
 use serde::de::{Deserializer as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -85,15 +86,35 @@ fn unless_plain(key: &[u8]) -> Option<Key> {
     may_differ.then(|| Key::parse(key)).flatten().filter(|parsed| parsed.plain(&parsed.values) != key)
 }
 
-/// False if a plain key can only find the row with its own bytes.
-pub(super) fn has_other_rows(copies: &[&LocalCopy], rules: &EqualKeys) -> Result<bool, StateError> {
-    Ok(!rules.names.table.is_empty() || !indexed(copies, INDEX, 1)?.is_empty())
+/// Returns the entry that a scan from [`QUERY`] finds. The keys of other partitions are only known to the check of lookups.
+pub(super) fn mark_of(
+    copies: &[&LocalCopy],
+    rules: &EqualKeys,
+    is_partitioned: bool,
+) -> Result<&'static [u8], StateError> {
+    let has_others = !rules.names.table.is_empty() || !indexed(copies, INDEX, 1)?.is_empty();
+    Ok(match rules.names.writer {
+        KeyWriter::Totals(_) if has_others || is_partitioned => b"totals",
+        KeyWriter::Stage if has_others => b"stage",
+        _ if has_others => b"1",
+        _ if is_partitioned => b"0",
+        _ => b"",
+    })
 }
 
 /// Returns the key of a lookup that must belong to the partition of its record. A plugin asks for other keys than
 /// arrays by their bytes first.
 pub(super) fn placed(key: &[u8]) -> Option<&[u8]> {
     key.strip_prefix(QUERY).map_or(Some(key), |key| key.starts_with(b"[").then_some(key))
+}
+
+/// True if the key of a row is a text with exactly these bytes, although it may look like JSON.
+fn is_literal(key: &[u8], rules: &EqualKeys) -> bool {
+    match rules.names.writer {
+        KeyWriter::Producer => false,
+        KeyWriter::Stage => key.starts_with(b"\""),
+        KeyWriter::Totals(_) => true,
+    }
 }
 
 fn indexed(copies: &[&LocalCopy], prefix: &[u8], at_most: usize) -> Result<Vec<Vec<u8>>, StateError> {
@@ -112,11 +133,39 @@ pub(super) fn look_up(
         Ok::<_, StateError>(rows.into_iter().flatten().flatten().next())
     };
     let Some(wanted) = Key::parse(key) else { return first_row(&[key.to_vec()]) };
+    if let (KeyWriter::Totals(field), Some(text)) = (&rules.names.writer, wanted.text()) {
+        for key in wanted.usual_keys(key, rules) {
+            if let Some(row) = first_row(std::slice::from_ref(&key))?
+                && is_group_of((&key, &row.bytes), field, text, rules)?
+            {
+                return Ok(Some(row));
+            }
+        }
+        return Ok(None);
+    }
     if let Some(row) = first_row(&wanted.usual_keys(key, rules))? {
         return Ok(Some(row));
     }
     let entries = indexed(copies, &wanted.prefix_in_index(), usize::MAX)?;
     first_row(&wanted.keys_among(&entries, rules))
+}
+
+/// False if a row of totals has the key of a text, but belongs to another group.
+fn is_group_of(
+    (key, row): (&[u8], &[u8]),
+    field: &str,
+    text: &str,
+    rules: &EqualKeys,
+) -> Result<bool, StateError> {
+    if !twins::is_shared(key) {
+        return Ok(true);
+    }
+    match twins::group_of(key, row, field) {
+        Group::Unknown if rules.ignores_quotes => Err(StateError::Fatal(twins::doubt_about(text))),
+        // The first edition runs on.
+        Group::Unknown => Ok(true),
+        group => Ok(group == Group::Text(text.as_bytes())),
+    }
 }
 
 /// Returns the keys whose rows [`look_up`] would find in a table with this index.
@@ -132,8 +181,26 @@ impl Key {
     fn usual_keys(&self, bytes: &[u8], rules: &EqualKeys) -> Vec<Vec<u8>> {
         let mut usual = vec![bytes.to_vec(), self.plain(&self.values_for(&rules.names.table, rules))];
         usual.extend(self.values.first().filter(|_| !self.is_composite).map(|only| only.text.clone().into()));
-        usual.retain(|key| Self::parse(key).is_some_and(|row| self.finds(&row, rules)));
+        usual.retain(|key| (key == bytes && is_literal(key, rules)) || self.finds_key(key, rules));
+        let has_twins = matches!(rules.names.writer, KeyWriter::Totals(_));
+        if let Some(text) = self.text().filter(|text| has_twins && twins::spells_value(text.as_bytes())) {
+            usual.insert(0, twins::key_of_text(text.as_bytes()));
+        }
         usual
+    }
+
+    /// Returns the only value, if that is known to be a text.
+    fn text(&self) -> Option<&str> {
+        let only = self.values.first().filter(|_| !self.is_composite)?;
+        (only.spelling == Spelling::Quoted).then_some(&only.text)
+    }
+
+    fn finds_key(&self, key: &[u8], rules: &EqualKeys) -> bool {
+        let row = match str::from_utf8(key) {
+            Ok(text) if is_literal(key, rules) => Some(Self::untyped(text)),
+            _ => Self::parse(key),
+        };
+        row.is_some_and(|row| self.finds(&row, rules))
     }
 
     /// Returns the equal keys among entries of an index.
@@ -143,8 +210,7 @@ impl Key {
         rules: &EqualKeys,
     ) -> Vec<Vec<u8>> {
         let keys = entries.into_iter().map(|entry| &entry[INDEX.len() + size_of::<u32>()..]);
-        let equal = keys.filter(|key| Self::parse(key).is_some_and(|row| self.finds(&row, rules)));
-        equal.map(<[u8]>::to_vec).collect()
+        keys.filter(|key| self.finds_key(key, rules)).map(<[u8]>::to_vec).collect()
     }
 
     /// Returns `None` for a key that is not text, or is too long.
@@ -152,7 +218,11 @@ impl Key {
         let text = str::from_utf8(key).ok().filter(|_| key.len() <= KEY_BYTES_MAX)?;
         let is_json = text.trim_start().starts_with(['{', '[', '"']) && nesting::check(key).is_ok();
         let parsed = is_json.then(|| Self::of_json(serde_json::from_str(text).ok()?)).flatten();
-        parsed.or_else(|| Some(Self::single(Value { text: text.to_owned(), spelling: Spelling::Untyped })))
+        parsed.or_else(|| Some(Self::untyped(text)))
+    }
+
+    fn untyped(text: &str) -> Self {
+        Self::single(Value { text: text.to_owned(), spelling: Spelling::Untyped })
     }
 
     fn of_json(json: &RawValue) -> Option<Self> {
@@ -222,7 +292,7 @@ impl Key {
             return false;
         }
         if !self.is_composite {
-            return self.values[0].finds(&row.values[0]);
+            return self.values[0].finds(&row.values[0], &rules.names.writer);
         }
         let columns = if row.names.is_empty() { &rules.names.table } else { &row.names };
         self.values_for(columns, rules).iter().zip(&row.values).all(|(own, other)| {
@@ -267,11 +337,24 @@ impl Value {
     }
 
     /// Compares two whole keys. A number finds `1.50` for 1.5, but the text `1.1` does not find `1.10`.
-    fn finds(&self, row: &Self) -> bool {
-        self.text == row.text
-            || (self.spelling == Spelling::Json && self.shortest() == row.shortest())
-            || (row.spelling == Spelling::Json && self.text == row.shortest())
-            || self.without_fraction().is_some_and(|whole| row.without_fraction() == Some(whole))
+    fn finds(&self, row: &Self, writer: &KeyWriter) -> bool {
+        use Spelling::{Json, Quoted};
+        match (self.spelling, row.spelling) {
+            (Quoted, Json) | (Json, Quoted) if self.text == "null" => false,
+            (_, Json) => self.text == row.text || self.text == row.shortest() || self.is_number_of(row),
+            // A stage writes a number in its shortest form, so each other spelling is a text.
+            (Json, _) if !writer.is_producer() => self.shortest() == row.text,
+            _ if !writer.is_producer() => self.text == row.text || self.without_fraction() == Some(&row.text),
+            _ => {
+                self.text == row.text
+                    || self.is_number_of(row)
+                    || self.without_fraction().is_some_and(|whole| row.without_fraction() == Some(whole))
+            }
+        }
+    }
+
+    fn is_number_of(&self, row: &Self) -> bool {
+        self.spelling == Spelling::Json && self.shortest() == row.shortest()
     }
 }
 

@@ -416,12 +416,8 @@ impl Table {
             return pinned.scan(start, end, expected, each);
         }
         if let Some(rules) = self.equal_keys.as_deref().filter(|_| start == QUERY) {
-            let bytes = match self.with_copies(|copies| equal_keys::has_other_rows(copies, rules))? {
-                true => vec![b'1'],
-                // The keys of other partitions are only known to the check of lookups.
-                false if self.is_partitioned => vec![b'0'],
-                false => Vec::new(),
-            };
+            let bytes =
+                self.with_copies(|copies| equal_keys::mark_of(copies, rules, self.is_partitioned))?.to_vec();
             let _ = each(QUERY, &Entry { bytes, ..Entry::default() });
             return Ok(());
         }

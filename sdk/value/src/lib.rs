@@ -4,6 +4,7 @@ pub mod key;
 pub mod nesting;
 pub mod scan;
 pub mod search;
+pub mod twins;
 
 mod decimal;
 mod envelope;

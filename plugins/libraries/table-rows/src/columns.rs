@@ -10,6 +10,12 @@ use serde_json::value::RawValue;
 pub const COLUMNS_HEADER: &str = "__by.columns";
 /// The same names in the order in which a query selects them. Its keys have them in the order of its input.
 pub const SELECTED_HEADER: &str = "__by.selected";
+/// Says that a stage has written the key of a referenced row. It is [`AS_TEXT`] or [`IN_DOUBT`].
+pub const FOUND_HEADER: &str = "__by.found";
+/// A key like `1.10` is not a number.
+pub const AS_TEXT: &[u8] = b"text";
+/// The key `null` may belong to the group null, or to that text.
+pub const IN_DOUBT: &[u8] = b"doubt";
 
 /// Returns the JSON of each value of a key that is an array.
 pub fn values_of(key: &[u8]) -> Option<Vec<&str>> {

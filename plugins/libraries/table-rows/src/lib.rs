@@ -8,13 +8,13 @@ mod key;
 mod made_with;
 pub mod shuffle;
 mod truncates;
-pub mod twins;
 
 use millstream_sdk::description::{Origin, ROW_HEADER, UNCHANGED};
 use millstream_sdk::prelude::*;
 
 pub use key::{key_of_values, names_in_key, plain_key, prefix_of, with_key_parts};
 pub use made_with::{MadeWith, changed};
+pub use millstream_value::twins;
 pub use truncates::Truncates;
 
 /// The key of the timer for work that is too much for one call. A call gets it only once.

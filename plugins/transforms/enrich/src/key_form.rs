@@ -42,17 +42,25 @@ impl KeyForm {
         Some(Self { before: before.into(), behind: behind.into(), name, sample: value.into(), has_decimals })
     }
 
-    /// Looks a key up in this form. The caller has tried its plain text.
+    /// Looks a key up in this form, without zeros behind a number. The caller has tried its plain text.
+    pub(crate) fn get_unpadded(&self, table: &State<Bytes>, key: &FieldKey<'_>) -> Result<Option<Bytes>> {
+        let Self { before, behind, sample, .. } = self;
+        if before.is_empty() && !sample.starts_with('"') {
+            return Ok(None);
+        }
+        key.spellings()
+            .iter()
+            .find_map(|json| table.get(format!("{before}{json}{behind}")).transpose())
+            .transpose()
+    }
+
+    /// Does the same, and also finds a number with zeros.
     pub(crate) fn get(&self, table: &State<Bytes>, key: &FieldKey<'_>) -> Result<Option<Bytes>> {
+        if let Some(value) = self.get_unpadded(table, key)? {
+            return Ok(Some(value));
+        }
         let Self { before, behind, .. } = self;
         let quote = if self.sample.starts_with('"') { "\"" } else { "" };
-        if !before.is_empty() || !quote.is_empty() {
-            for json in key.spellings() {
-                if let Some(value) = table.get(format!("{before}{json}{behind}"))? {
-                    return Ok(Some(value));
-                }
-            }
-        }
         // A number may have zeros behind its last digit.
         if !key.json.starts_with('"') && (self.has_decimals || key.json.contains('.')) {
             let point = if key.plain.contains('.') { "" } else { "." };

@@ -22,6 +22,7 @@ use millstream_sdk::description::{Description, NUMBER_HEADER, Reads};
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 use millstream_sdk::{Decimal, Expected, FieldPath, JsonFields, JsonObject, check_json_nesting, json_text};
+use millstream_value::twins;
 use record_identity::ignores_quotes;
 use serde::Deserialize;
 
@@ -161,6 +162,10 @@ enum Mark {
     /// Other partitions may have other keys.
     PlainPartition,
     OtherKeys,
+    /// A query or a stage's `by` has written them, so only those in braces are JSON.
+    OfStage,
+    /// Each is a group as it is, or a twin.
+    OfTotals,
 }
 
 impl Enrich {
@@ -184,8 +189,14 @@ impl Enrich {
     fn look_up(&mut self, key: &[u8], field: Option<&FieldKey<'_>>) -> Result<Option<Bytes>> {
         // A row with the same bytes may have its columns in another order.
         let is_composite = field.is_none() && key.starts_with(b"[");
-        if is_composite && self.mark_of_table()? == Some(Mark::OtherKeys) {
+        if is_composite && matches!(self.mark_of_table()?, Some(Mark::OtherKeys | Mark::OfStage)) {
             return self.table.get([EQUAL, key].concat());
+        }
+        if let Some(field) = field
+            && field.json.starts_with('"')
+            && self.may_be_other_group(key)?
+        {
+            return self.get_typed(field.json);
         }
         if let Some(value) = self.table.get(key)? {
             self.fitting_key.note(true);
@@ -200,7 +211,13 @@ impl Enrich {
         if self.updated_in.replace(call) != Some(call) {
             self.forms.update(&self.table)?;
         }
-        let mut value = field.map_or_else(|| self.get_own_key(key), |field| self.get_field(field))?;
+        let mut value = match (self.mark_of_table()?, field) {
+            (Some(Mark::OfTotals), _) => None,
+            (Some(Mark::OfStage), None) if self.forms.known.iter().any(|form| form.name.is_none()) => None,
+            (Some(Mark::OfStage), Some(field)) => self.get_object(field)?,
+            (_, Some(field)) => self.get_field(field)?,
+            (_, None) => self.get_own_key(key)?,
+        };
         let decimal = str::from_utf8(key).ok().filter(|_| field.is_none() && value.is_none());
         let decimal = decimal.filter(|key| key.contains('.') && Decimal::parse(key).is_some());
         let is_json = decimal.is_some() || (field.is_none() && matches!(key, [b'[' | b'{' | b'"', ..]));
@@ -218,6 +235,14 @@ impl Enrich {
             self.fitting_key.note(has_form || value.is_some() || key.starts_with(b"{"));
         }
         Ok(value)
+    }
+
+    /// True if the row with the bytes of a text as its key can belong to a value that is not this text.
+    fn may_be_other_group(&mut self, text: &[u8]) -> Result<bool> {
+        if !twins::spells_value(text) && !twins::is_shared(text) {
+            return Ok(false);
+        }
+        Ok(self.mark_of_table()?.is_some_and(|mark| mark == Mark::OfTotals || text == b"null"))
     }
 
     /// Returns the row of any key that equals a value. In an object, that keeps its type. A whole key like `1.10` has none.
@@ -250,6 +275,8 @@ impl Enrich {
             _ => self.table.scan(EQUAL)?.next().transpose()?.map(|(_, mark)| match &mark[..] {
                 b"" => Mark::PlainKeys,
                 b"0" => Mark::PlainPartition,
+                b"stage" => Mark::OfStage,
+                b"totals" => Mark::OfTotals,
                 _ => Mark::OtherKeys,
             }),
         };
@@ -263,6 +290,12 @@ impl Enrich {
         let as_written = is_unusual_number.then(|| self.table.get(field.json));
         let others = self.forms.known.iter().map(|form| form.get(&self.table, field));
         as_written.into_iter().chain(others).find_map(Result::transpose).transpose()
+    }
+
+    /// Tries a field's value as it is in the objects of a query, which saves a search in the host's index.
+    fn get_object(&self, field: &FieldKey<'_>) -> Result<Option<Bytes>> {
+        let mut objects = self.forms.known.iter().filter(|form| form.name.is_some());
+        objects.find_map(|form| form.get_unpadded(&self.table, field).transpose()).transpose()
     }
 
     /// Tries the other spellings of a record's key. An object equals only those with the same field.
@@ -326,8 +359,8 @@ fn nested_field(object: &mut JsonObject<'_>, path: &str) -> Result<Option<String
 fn field_in_key<'r>(record: &Record<'r>) -> Option<Cow<'r, str>> {
     let is_number = record.header(NUMBER_HEADER)?.value?.is_empty();
     // A producer can write the header, too.
-    let key = str::from_utf8(record.key()?).ok().filter(|key| Decimal::parse(key).is_some())?;
-    Some(if is_number { key.into() } else { format!("\"{key}\"").into() })
+    let key = str::from_utf8(record.key()?).ok().filter(|key| !is_number || Decimal::parse(key).is_some())?;
+    Some(if is_number { key.into() } else { serde_json::Value::from(key).to_string().into() })
 }
 
 /// Returns the key that a field has.

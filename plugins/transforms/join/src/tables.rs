@@ -5,8 +5,10 @@
 
 use millstream_sdk::description::{Origin, ROW_HEADER, WRITTEN_HEADER};
 use millstream_sdk::prelude::*;
-use millstream_sdk::{Decimal, Expected, JsonFields};
+use millstream_sdk::{Decimal, Expected, JsonFields, json_members};
 use serde::{Deserialize, Serialize};
+use table_rows::columns::{AS_TEXT, COLUMNS_HEADER, FOUND_HEADER, IN_DOUBT};
+use table_rows::twins;
 use table_rows::{
     MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, check_same_partition, check_same_table,
     check_whole, continue_at_once, key_of_values, origin_of, plain_key, prefix_of, with_key_parts,
@@ -55,6 +57,36 @@ struct Row {
     /// The [`prefix_of`] a partner's key as it is written, unless that is its plain form.
     #[serde(skip_serializing_if = "Option::is_none")]
     spelling: Option<String>,
+    /// How a foreign key finds this partner.
+    #[serde(default, skip_serializing_if = "Found::is_by_value")]
+    found: Found,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Found {
+    /// Its key is a producer's, so `1.10` may be a number.
+    #[default]
+    ByValue,
+    /// A stage has written its key, so `1.10` is a text.
+    AsText,
+    /// Its key is `null`, and its group may be null or that text.
+    InDoubt,
+}
+
+impl Found {
+    fn of(record: &Record<'_>) -> Self {
+        match record.header(FOUND_HEADER).and_then(|header| header.value) {
+            Some(AS_TEXT) => Self::AsText,
+            Some(IN_DOUBT) => Self::InDoubt,
+            _ => Self::ByValue,
+        }
+    }
+
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+    fn is_by_value(&self) -> bool {
+        *self == Self::ByValue
+    }
 }
 
 /// The record or timer that changes results, and their time.
@@ -107,6 +139,8 @@ impl Tables {
                     "its key begins with the id of a schema, so equal keys can differ in their bytes: decode the keys first",
                 ));
             }
+            // No foreign key refers to it, and its plain form is that of a text.
+            (false, _) if record.header(COLUMNS_HEADER).is_some() && has_only_null(key) => return Ok(()),
             (false, _) => self.foreign_keys.referenced(record, key)?,
             (true, _) => plain_key(key, true)?,
         };
@@ -132,7 +166,7 @@ impl Tables {
                 };
                 let value = Json::new(value)?;
                 check_whole(value.text())?;
-                Some(Row { origin, value, foreign_key, is_number, spelling })
+                Some(Row { origin, value, foreign_key, is_number, spelling, found: Found::of(record) })
             }
             _ => None,
         };
@@ -166,6 +200,9 @@ impl Tables {
         let Some(key) = row.foreign_key.as_ref().map(String::as_bytes) else { return Ok(None) };
         let partners = &self.rows[OTHER];
         if let Some(partner) = partners.get(key)? {
+            if partner.found == Found::InDoubt {
+                return Err(Error::stop(twins::doubt_about("null")));
+            }
             return Ok(Some(partner));
         }
         if row.is_number {
@@ -203,7 +240,8 @@ impl Tables {
         if let Some(number) = unpadded(key).filter(|_| table == OTHER && !self.by.is_empty()) {
             self.padded.modify(number, |keys| {
                 let others = keys.take().into_iter().flatten().filter(|other| other != key);
-                let all: Vec<_> = others.chain(row.as_ref().map(|_| key.to_vec())).collect();
+                let own = row.as_ref().filter(|row| row.found.is_by_value()).map(|_| key.to_vec());
+                let all: Vec<_> = others.chain(own).collect();
                 *keys = (!all.is_empty()).then_some(all);
             })?;
         }
@@ -302,6 +340,13 @@ fn shared_prefix(key: &[u8]) -> Vec<u8> {
 fn unpadded(key: &[u8]) -> Option<&str> {
     let text = str::from_utf8(key).ok().filter(|text| text.ends_with('0') && text.contains('.'))?;
     Decimal::parse(text).map(|_| text.trim_end_matches('0').trim_end_matches('.'))
+}
+
+/// True for a key like `{"shop":null}`.
+fn has_only_null(key: &[u8]) -> bool {
+    let members = str::from_utf8(key).ok().filter(|key| key.starts_with('{') && key.contains("null"));
+    let members = members.and_then(|key| json_members(key).ok());
+    members.is_some_and(|members| members.map(|(_, value)| value).eq(["null"]))
 }
 
 /// True if a key begins with a zero and a number that a schema registry can have given out. So do 64-bit integers.

@@ -10,7 +10,8 @@ use record_identity::canonical;
 use serde::Deserialize;
 use serde_json::Value;
 use table_rows::columns::{places_of_listed, places_of_namesakes, places_of_selected, values_of};
-use table_rows::{names_in_key, plain_key, twins};
+use table_rows::twins::{self, Group};
+use table_rows::{names_in_key, plain_key};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -31,6 +32,9 @@ struct Key {
     /// True if no value is an array or an object.
     #[serde(default)]
     has_scalars: bool,
+    /// True if some keys may have a producer's spelling.
+    #[serde(default)]
+    has_foreign: bool,
 }
 
 #[derive(Clone, Copy, Deserialize, PartialEq, Eq)]
@@ -64,6 +68,24 @@ impl Columns {
     /// True if such a text can be compared as it is. A producer's key with the same bytes would be read as JSON.
     pub(crate) fn knows_all(&self) -> bool {
         self.knows_all
+    }
+
+    /// True if our stages have written this record's key of one column, so that a number has its shortest form.
+    pub(crate) fn is_own(&self, record: &Record<'_>) -> bool {
+        self.own_key(record).is_some()
+    }
+
+    fn own_key(&self, record: &Record<'_>) -> Option<&Key> {
+        let key = self.topics.get(record.topic())?;
+        (key.names.len() == 1 && matches!(key.form, Form::Array | Form::Object) && !key.has_foreign)
+            .then_some(key)
+    }
+
+    /// Returns the group of a row of totals that has the key `null`.
+    pub(crate) fn group_of_null(&self, record: &Record<'_>) -> Option<Group<'static>> {
+        let row = record.value().filter(|_| record.key() == Some(b"null"))?;
+        let key = self.own_key(record).filter(|key| key.has_scalars)?;
+        Some(twins::group_of(b"null", row, &key.names[0]))
     }
 
     pub(crate) fn has_foreign_key(&self) -> bool {

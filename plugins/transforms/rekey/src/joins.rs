@@ -6,7 +6,8 @@ use millstream_sdk::prelude::*;
 use millstream_value::key::number_in;
 use record_identity::ignores_quotes;
 use serde_json::Value;
-use table_rows::columns::{COLUMNS_HEADER, SELECTED_HEADER};
+use table_rows::columns::{AS_TEXT, COLUMNS_HEADER, FOUND_HEADER, IN_DOUBT, SELECTED_HEADER};
+use table_rows::twins::Group;
 use table_rows::{plain_key, shuffle};
 
 use crate::columns::Columns;
@@ -98,7 +99,14 @@ pub(crate) fn row<'o, 'r>(
         }
     }
     if is_everywhere {
-        return Ok(shuffle::output(record, Some(row), exists, output));
+        let group = columns.group_of_null(record);
+        if group == Some(Group::Unknown) && ignores_quotes() {
+            output = output.header(FOUND_HEADER, IN_DOUBT);
+        } else if key.contains(&b'.') && columns.is_own(record) {
+            output = output.header(FOUND_HEADER, AS_TEXT);
+        }
+        // No foreign key refers to the group null.
+        return Ok(shuffle::output(record, Some(row), exists && group != Some(Group::Null), output));
     }
     let plain = plain_key(row, true)?;
     if is_text && plain != key {

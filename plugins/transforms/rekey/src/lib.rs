@@ -33,20 +33,21 @@ use millstream_sdk::{FieldPath, JsonFields, RecordBuilder};
 use millstream_value::key::number_in;
 use record_identity::{By as Paths, Identity, Missing, key_of_value, key_part};
 use serde::Deserialize;
-use table_rows::columns::{COLUMNS_HEADER, SELECTED_HEADER};
+use table_rows::columns::{COLUMNS_HEADER, FOUND_HEADER, SELECTED_HEADER};
 use table_rows::shuffle::{Change, Envelopes, KEY_HEADER};
 use table_rows::twins;
 
 /// Stands for the record's own key in the place of a field.
 const OWN_KEY: &str = "$key";
 /// In a repartition topic, these headers give a record's key, source and originals, and mark a row. So no producer may set them.
-const HOST_HEADERS: [&str; 8] = [
+const HOST_HEADERS: [&str; 9] = [
     KEY_HEADER,
     "__by.source",
     "__by",
     ROW_HEADER,
     COLUMNS_HEADER,
     SELECTED_HEADER,
+    FOUND_HEADER,
     WRITTEN_HEADER,
     NUMBER_HEADER,
 ];
@@ -121,6 +122,8 @@ struct NewKey<'r> {
     text: Cow<'r, str>,
     /// True if its only field is a number.
     is_number: bool,
+    /// True if it is a text that a reader of the key would take for something else, like `1.10`, `null` or `{}`.
+    is_odd_text: bool,
 }
 
 enum Part {
@@ -250,12 +253,12 @@ impl Transform for Rekey {
 impl Rekey {
     fn with_key<'o, 'r>(
         &self,
-        NewKey { text, is_number }: NewKey<'r>,
+        NewKey { text, is_number, is_odd_text }: NewKey<'r>,
         mut output: RecordBuilder<'o, 'r>,
     ) -> RecordBuilder<'o, 'r> {
         if self.marks_numbers && is_number {
             output = output.header(NUMBER_HEADER, "");
-        } else if self.marks_numbers && number_in(&text).is_some() {
+        } else if self.marks_numbers && is_odd_text {
             output = output.header(NUMBER_HEADER, text.to_string());
         }
         if self.gathers_twins
@@ -324,15 +327,24 @@ impl Key {
         if let [part] = &self.parts[..] {
             let json = self.json_of(part, record, found)?;
             let is_number = matches!(json.as_bytes(), [b'-' | b'0'..=b'9', ..]);
+            let is_text = json.starts_with('"');
             let text = match json {
                 Cow::Borrowed(json) => text_of(json)?,
                 Cow::Owned(json) => text_of(&json)?.into_owned().into(),
             };
-            return Ok(Some(NewKey { text, is_number }));
+            let is_odd_text = is_text
+                && (text.starts_with(['"', '{'])
+                    || twins::is_shared(text.as_bytes())
+                    || number_in(&text).is_some());
+            return Ok(Some(NewKey { text, is_number, is_odd_text }));
         }
         let value = |part| Ok(key_part(&canonical(&self.json_of(part, record, found)?)?).to_owned());
         let values = self.parts.iter().map(value).collect::<Result<Vec<_>>>()?;
-        Ok(Some(NewKey { text: format!("[{}]", values.join(",")).into(), is_number: false }))
+        Ok(Some(NewKey {
+            text: format!("[{}]", values.join(",")).into(),
+            is_number: false,
+            is_odd_text: false,
+        }))
     }
 
     fn json_of<'j>(

@@ -15,7 +15,7 @@ use super::edge::maps_rows;
 use super::planner::writes;
 use super::{Facts, Plan};
 use crate::own_plugins::REKEY;
-use crate::stage::{EqualKeys, KeyNames};
+use crate::stage::{EqualKeys, KeyNames, KeyWriter};
 
 /// A longer way is a circle, which another check reports.
 const STEPS_MAX: usize = 64;
@@ -31,6 +31,9 @@ pub(in crate::pipeline) struct KeyColumns {
     /// True for the groups of totals, which are neither arrays nor objects.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_scalars: bool,
+    /// True behind a join with a producer's table, whose rows without a partner keep their own spelling.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_foreign: bool,
 }
 
 /// If two inputs differ, the results have the form that comes first.
@@ -106,7 +109,7 @@ pub(super) fn join_keys(
     keys
 }
 
-/// Returns the known columns of the composite keys in each lookup that has the current rules.
+/// Returns what is known of the keys in each lookup that has the current rules.
 pub(super) fn lookup_keys(
     spec: &PipelineSpec,
     facts: &Facts,
@@ -126,17 +129,18 @@ pub(super) fn lookup_keys(
         };
         // A topic keeps its rows when its writer is deleted.
         let before = applied.and_then(|plan| plan.facts.lookup_keys.get(&part.name));
-        let table = match before.filter(|_| pipelines.writers(topic).is_empty()) {
-            Some(before) => before.table.clone(),
-            None => names(pipelines.key_of(topic, 0)),
+        let of_table = pipelines.key_of(topic, 0);
+        let (table, writer) = match before.filter(|_| pipelines.writers(topic).is_empty()) {
+            Some(before) => (before.table.clone(), before.writer.clone()),
+            None => (names(of_table.clone()), of_table.as_ref().map(KeyColumns::writer).unwrap_or_default()),
         };
         let record = pipelines.key_behind(&Writer { part: part.clone(), spec, facts }, at, 0);
         // No array found an object in release 0.4, so only the order against another array can be meant.
-        let record = match (record, pipelines.key_of(topic, 0)) {
-            (Some(record), of_table) if table.is_empty() => record.names_for_objects(of_table),
-            (record, _) => names(record),
+        let record = match record {
+            Some(record) if table.is_empty() => record.names_for_objects(of_table),
+            record => names(record),
         };
-        Some((part.name.clone(), KeyNames { record, table }))
+        Some((part.name.clone(), KeyNames { record, table, writer }))
             .filter(|(_, names)| *names != KeyNames::default())
     };
     spec.stages.iter().filter(|part| !facts.rules_of(&part.name).is_legacy()).filter_map(of_part).collect()
@@ -203,6 +207,17 @@ impl JoinKey {
         })
     }
 
+    /// True if a field is compared with a key of one column whose writer is another one than it was planned with.
+    pub(super) fn has_other_writer(&self, planned: Option<&Self>) -> bool {
+        let planned_writer = |topic| Some(planned?.topics.get(topic)?.writer());
+        let has_field = self.common.is_none() || self.topics.values().any(KeyColumns::is_one_field);
+        has_field
+            && self
+                .topics
+                .iter()
+                .any(|(topic, own)| own.writer() != planned_writer(topic).unwrap_or_default())
+    }
+
     /// True if a shuffle that was planned with another key, or with none, could pair the wrong rows.
     pub(super) fn is_missed_by(&self, planned: Option<&Self>) -> bool {
         self.topics.iter().any(|(topic, own)| {
@@ -221,7 +236,22 @@ impl JoinKey {
 
 impl KeyColumns {
     fn new(names: Vec<String>, form: Form) -> Option<Self> {
-        (!names.is_empty()).then_some(Self { names, form, lacks_quotes: false, has_scalars: false })
+        (!names.is_empty()).then_some(Self {
+            names,
+            form,
+            lacks_quotes: false,
+            has_scalars: false,
+            has_foreign: false,
+        })
+    }
+
+    fn writer(&self) -> KeyWriter {
+        match (&self.names[..], self.form) {
+            _ if self.has_foreign => KeyWriter::Producer,
+            ([field], Form::Array) if self.has_scalars => KeyWriter::Totals(field.clone()),
+            ([_], Form::Array | Form::Object) => KeyWriter::Stage,
+            _ => KeyWriter::Producer,
+        }
     }
 
     /// Returns the key as a shuffle of this pipeline writes it.
@@ -359,7 +389,9 @@ impl<'a> Pipelines<'a> {
                 Some(KeyColumns { has_scalars: true, ..key })
             }
             Groups::Tables { everywhere: None } => {
-                Some(JoinKey::of(part, spec, facts, of_input)?.common?.shuffled_in(spec))
+                let JoinKey { common, topics, knows_all } = JoinKey::of(part, spec, facts, of_input)?;
+                let has_foreign = !knows_all || topics.values().any(|key| key.has_foreign);
+                Some(KeyColumns { has_foreign, ..common? }.shuffled_in(spec))
             }
             Groups::Tables { everywhere: Some(referenced) } => {
                 of_input(&part.from.iter().find(|(input, _)| input != referenced)?.0)

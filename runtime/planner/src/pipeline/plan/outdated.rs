@@ -12,7 +12,7 @@ use super::super::problem::{Problem, Problems, Severity};
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use super::facts::{TopicConfig, of_cluster};
 use super::key_columns::{join_keys, lookup_keys};
-use super::planner::{decide, writes};
+use super::planner::decide;
 use super::spreading::reordered_since;
 use super::{PartPlan, Plan};
 use crate::stage::{Deletes, KeyNames};
@@ -69,7 +69,7 @@ pub fn outdated_stages(mut all: Vec<PipelineSpec>, config_of: TopicConfig<'_>) -
     }
     for spec in &all {
         for join in joins_with_other_keys(spec, &all) {
-            let message = "the key of one of its inputs has other columns now, so it could pair the wrong rows: apply \
+            let message = "the key of one of its inputs has other columns now, or another writer, so it could pair the wrong rows: apply \
                            its file again";
             let outdated = Outdated { message: message.to_owned(), stops: true };
             found.entry(spec.name.clone()).or_default().insert(join, outdated);
@@ -92,12 +92,18 @@ fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> Vec<Strin
     let Some(plan) = spec.plan.as_ref().filter(|_| has_join) else { return Vec::new() };
     let unsplit = spec.unsplit();
     let mut keys = join_keys(&unsplit, &plan.facts, all, &mut Problems::new(""));
-    keys.retain(|join, now| now.is_missed_by(plan.join_key(join)));
+    // The first edition goes on to read the keys of a later writer as a producer's.
+    let checks_writer = spec.edition > 1;
+    keys.retain(|join, now| {
+        let planned = plan.join_key(join);
+        now.is_missed_by(planned) || (checks_writer && now.has_other_writer(planned))
+    });
     let mut lookups = lookup_keys(&unsplit, &plan.facts, all);
     let places = |names: &KeyNames| moved_places(&names.table, &names.record);
     lookups.retain(|part, now| {
         let is_known = !now.record.is_empty() && !now.table.is_empty();
-        is_known && places(now) != plan.facts.lookup_keys.get(part).and_then(places)
+        let planned = plan.facts.lookup_keys.get(part).cloned().unwrap_or_default();
+        (is_known && places(now) != places(&planned)) || (checks_writer && now.writer != planned.writer)
     });
     keys.into_keys().chain(lookups.into_keys()).collect()
 }
@@ -164,14 +170,8 @@ fn stop_at(spec: &PipelineSpec, error: &Problem, found: &mut BTreeMap<String, Ou
         error.message
     );
     for part in spec.stages.iter().filter(is_named) {
-        // A sink only shows the message, so the stages before it stop in its place.
-        let feeds_sink = |writer: &&StageDefinition| {
-            part.runner.is_some() && part.from.iter().any(|(topic, _)| writes(writer, topic))
-        };
-        for stopped in spec.stages.iter().filter(feeds_sink).chain([part]) {
-            let outdated = Outdated { message: message.clone(), stops: true };
-            found.entry(stopped.name_in_file().to_owned()).or_insert(outdated);
-        }
+        let outdated = Outdated { message: message.clone(), stops: true };
+        found.entry(part.name_in_file().to_owned()).or_insert(outdated);
     }
 }
 
