@@ -6,10 +6,11 @@ from collections import Counter
 from lost_input import configure
 
 from changing_rows import builtin
-from checks import chosen_platforms, equal, not_in_gate, run_tests, until_equal
+from checks import chosen_platforms, equal, eventually, not_in_gate, run_tests, until_equal
 from key_columns import TABLE, rows, send
 from node import Node
 from platforms import Cluster, Workers
+from servers import Postgres
 
 # Each shop has both spellings, and each zip code is a text.
 SALES = {n: {"shop": str(n % 5) if n % 3 else n % 5, "zip": f"{n % 2}1", "n": n} for n in range(60)}
@@ -160,6 +161,34 @@ def test_a_pipeline_stops_when_its_input_becomes_compacted(node):
 
     until_equal(stopped, {"join", "query"}, "the stages that need all versions")
     node.run("pipeline", "delete", "v")
+
+
+@not_in_gate
+def test_a_sink_stops_when_another_pipeline_puts_it_into_doubt(node):
+    def writer(kind):
+        stage = builtin("filter", field="x", gte=1) | {"from": "w.in", "to": "w.out"}
+        return {"pipeline": "w", "topics": {"w.in": {"kind": kind}, "w.out": {}}, "stages": {"s": stage}}
+
+    with Postgres() as server:
+        node.secret("postgres", server.PASSWORD)
+        server.sql("CREATE TABLE copy (id int PRIMARY KEY, x int)")
+        config = {"connection": server.connection(), "table": "copy", "key": ["id"]}
+        plugins = {"rows": {"file": "builtin:postgres", "grants": server.grants(), "config": config}}
+        sinks = {"copy": {"from": "w.out", "plugin": "rows"}}
+        node.apply(writer("events"))
+        node.apply({"pipeline": "s", "edition": 2, "plugins": plugins, "sinks": sinks})
+        send(node, "w.in", [(1, {"id": 1, "x": 1})])
+        until_equal(lambda: server.sql("TABLE copy"), "1|1", "the sink runs")
+        node.apply(writer("table"))
+        send(node, "w.in", [(2, {"id": 2, "x": 2})])
+
+        def reasons():
+            parts = json.loads(node.attempt("status", "--json").stdout)["stages"]
+            return [part["reason"] for part in parts if part["state"] == "failed"]
+
+        eventually(lambda: any("can keep rows that are outdated" in reason for reason in reasons()), "the sink stops")
+        equal("1|1", server.sql("TABLE copy"))
+        node.run("pipeline", "delete", "s")
 
 
 def main():

@@ -1,5 +1,5 @@
 //! Wraps the ports of stages and sinks. A wrapper stores the losses that its port reports, and gives no record behind a
-//! loss to a stage that may have missed a delete.
+//! loss to a stage that may have missed a delete, and none to a sink whose plan no longer fits its input.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use millstream_runtime::stage::{
     AnyPort, Commit, CommittedOffset, FetchedPartition, Polled, PortError, PortFactory, PortRequest, SeekTo,
     SkipReporter, Skipped, StagePort, TopicInfo, TopicPartition,
 };
+use millstream_runtime::time::Flows as _;
 use parking_lot::Mutex;
 
 use super::progress::{Halted, Progress};
@@ -174,6 +175,12 @@ impl Guard {
         Some(PortError::Fatal(report::loss_warning(&self.pipeline, &self.stage, progress)))
     }
 
+    /// It runs after each poll, so it sees each `apply` before the records. A stage does the same in its own loop.
+    fn check_plan_of_sink(&self) -> Result<(), PortError> {
+        let of_sink = || self.inputs.flows.reason_to_stop(&self.pipeline, &self.stage.name);
+        self.stage.runner.is_some().then(of_sink).flatten().map_or(Ok(()), |why| Err(PortError::Fatal(why)))
+    }
+
     /// Judges skipped offsets at once, because the next poll returns the records behind them.
     fn note(&self, of: &TopicPartition, skipped: Skipped) {
         let snapshot = self.inputs.documents.snapshot();
@@ -298,6 +305,7 @@ impl StagePort for GuardedPort {
             self.guard.save().await?;
             self.guard.check_rejoin().await?;
             let polled = self.port.poll(max_wait).await?;
+            self.guard.check_plan_of_sink()?;
             self.guard.check(&polled).await?;
             Ok(polled)
         })
