@@ -1,0 +1,176 @@
+//! Decides which thread runs next, and wakes those that wait.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+use std::time::Duration;
+
+use rand::RngExt as _;
+
+use super::descriptors::Object;
+use super::{Event, Kernel, MachineId};
+
+/// Computing takes no time. Each call takes some, so that a loop that waits for the clock ends.
+const CALL_TIME: Duration = Duration::from_micros(1);
+
+/// An index of [`Threads::all`].
+pub(crate) type ThreadId = usize;
+
+/// How a simulation disturbs the order of its threads.
+#[derive(Debug, Clone, Copy)]
+pub struct Timing {
+    /// The chance that a call gives the turn to another thread that can run.
+    pub switch_chance: f64,
+    /// The chance that a call stalls its thread, for up to `stall_max`.
+    pub stall_chance: f64,
+    pub stall_max: Duration,
+}
+
+/// What a thread waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Wait {
+    Time,
+    Futex(usize),
+    End(ThreadId),
+    Epoll(Object),
+    /// Any change of a socket on this machine.
+    Sockets(MachineId),
+}
+
+pub(crate) struct Threads {
+    pub(crate) timing: Timing,
+    all: Vec<Thread>,
+    ready: Vec<ThreadId>,
+    waiting: BTreeMap<Wait, VecDeque<ThreadId>>,
+    /// The thread of the system that has just ended, and that the next one must join.
+    pub(crate) ended: Option<libc::pthread_t>,
+    pub(crate) calls: u64,
+}
+
+pub(crate) struct Thread {
+    pub(crate) machine: MachineId,
+    /// Is 1 from the moment at which it gets the turn until it has woken up.
+    pub(crate) turn: Arc<AtomicU32>,
+    pub(crate) has_ended: bool,
+    pub(crate) has_timed_out: bool,
+    pub(crate) cpu_time: Duration,
+    wait: Option<Wait>,
+    timeout: Option<(Duration, u64)>,
+}
+
+impl Threads {
+    pub(super) fn new(timing: Timing) -> Self {
+        Self { timing, all: Vec::new(), ready: Vec::new(), waiting: BTreeMap::new(), ended: None, calls: 0 }
+    }
+}
+
+impl Kernel {
+    pub(crate) fn thread(&mut self, id: ThreadId) -> &mut Thread {
+        &mut self.threads.all[id]
+    }
+
+    /// Adds a thread that can run.
+    pub(crate) fn add_thread(&mut self, machine: MachineId) -> ThreadId {
+        self.threads.all.push(Thread {
+            machine,
+            turn: Arc::default(),
+            has_ended: false,
+            has_timed_out: false,
+            cpu_time: Duration::ZERO,
+            wait: None,
+            timeout: None,
+        });
+        self.threads.ready.push(self.threads.all.len() - 1);
+        self.threads.all.len() - 1
+    }
+
+    pub(crate) fn charge(&mut self, id: ThreadId) {
+        self.now += CALL_TIME;
+        self.threads.calls += 1;
+        self.thread(id).cpu_time += CALL_TIME;
+    }
+
+    /// Returns the time for which a call gives its turn away, if it does.
+    pub(crate) fn interruption(&mut self) -> Option<Duration> {
+        let Timing { switch_chance, stall_chance, stall_max } = self.threads.timing;
+        if self.random.random_bool(stall_chance) {
+            return Some(self.some_time(stall_max));
+        }
+        self.run_due_events();
+        (!self.threads.ready.is_empty() && self.random.random_bool(switch_chance)).then_some(Duration::ZERO)
+    }
+
+    pub(crate) fn begin_wait(&mut self, id: ThreadId, wait: Wait, deadline: Option<Duration>) {
+        if wait != Wait::Time {
+            self.threads.waiting.entry(wait).or_default().push_back(id);
+        }
+        let timeout = deadline.map(|deadline| self.schedule(deadline, Event::Timeout(id)));
+        let thread = self.thread(id);
+        (thread.wait, thread.timeout, thread.has_timed_out) = (Some(wait), timeout, false);
+    }
+
+    fn end_wait(&mut self, id: ThreadId) {
+        if let Some(timeout) = self.thread(id).timeout.take() {
+            self.events.remove(&timeout);
+        }
+        if let Some(wait) = self.thread(id).wait.take()
+            && let Some(others) = self.threads.waiting.get_mut(&wait)
+        {
+            others.retain(|other| *other != id);
+            if others.is_empty() {
+                self.threads.waiting.remove(&wait);
+            }
+        }
+    }
+
+    /// Wakes the threads that have waited longest, and returns how many.
+    pub(crate) fn wake(&mut self, wait: Wait, at_most: usize) -> usize {
+        let mut woken = 0;
+        while woken < at_most
+            && let Some(&id) = self.threads.waiting.get(&wait).and_then(VecDeque::front)
+        {
+            self.end_wait(id);
+            self.threads.ready.push(id);
+            woken += 1;
+        }
+        woken
+    }
+
+    pub(super) fn time_out(&mut self, id: ThreadId) {
+        self.end_wait(id);
+        self.thread(id).has_timed_out = true;
+        self.threads.ready.push(id);
+    }
+
+    pub(crate) fn end_thread(&mut self, id: ThreadId) {
+        self.end_wait(id);
+        self.threads.ready.retain(|other| *other != id);
+        self.thread(id).has_ended = true;
+        self.wake(Wait::End(id), usize::MAX);
+    }
+
+    /// These threads never get a turn again, so they run no destructor.
+    pub(super) fn end_threads(&mut self, machine: MachineId) {
+        for id in 0..self.threads.all.len() {
+            if self.thread(id).machine == machine && !self.thread(id).has_ended {
+                self.end_thread(id);
+            }
+        }
+    }
+
+    /// Chooses the thread that gets the turn, and lets time pass until one can run.
+    pub(crate) fn next_thread(&mut self) -> ThreadId {
+        loop {
+            self.run_due_events();
+            let Threads { all, ready, .. } = &mut self.threads;
+            let can_run = |at: &usize| !self.machines[all[ready[*at]].machine].is_paused;
+            let count = (0..ready.len()).filter(can_run).count();
+            if count > 0 {
+                let chosen = (0..ready.len()).filter(can_run).nth(self.random.random_range(0..count));
+                return ready.swap_remove(chosen.expect("it was counted"));
+            }
+            let ((at, _), _) = self.events.first_key_value().expect("all threads wait for each other");
+            self.now = *at;
+        }
+    }
+}

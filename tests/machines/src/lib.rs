@@ -1,0 +1,31 @@
+//! Runs unchanged programs on simulated machines, in one process and from one seed.
+//!
+//! A binary that links this crate has its own `pthread_create`, `clock_gettime`, `epoll_wait`, `send`, `fsync` and so on.
+//! For the threads of a simulation they act on a model, and for all others they call the C library.
+//!
+//! ```text
+//! control    what a test does: start threads on a machine, and cause faults
+//! calls      the functions of the C library: they convert arguments, and wait
+//! kernel     the model, without pointers: threads, network, epoll, disks
+//! ```
+//!
+//! **Invariant**: only one thread of a simulation runs at a time. It keeps its turn until it calls one of these functions.
+//! Then the seed chooses the next one. If none can run, the clock jumps to the next event.
+//!
+//! **Invariant**: a simulated thread reaches no socket or file of the real machine, and starts no process.
+
+#![cfg(all(target_os = "linux", target_env = "gnu"))]
+#![expect(unsafe_code, reason = "the functions of the C library take pointers")]
+
+mod calls;
+mod control;
+mod kernel;
+#[cfg(test)]
+mod tests;
+mod turns;
+
+pub use control::{Machine, Summary, calls, count, history, now, outside, pass_time, simulate};
+pub use kernel::disk::DiskFaults;
+pub use kernel::file::Content;
+pub use kernel::network::Link;
+pub use kernel::threads::Timing;

@@ -1,0 +1,56 @@
+//! The load. Each client is a thread that runs until the round ends, and then completes what it has begun.
+//!
+//! A client panics at an answer that Kafka's promises rule out.
+
+mod members;
+mod producers;
+mod readers;
+mod transactions;
+
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use serde_json::json;
+
+use crate::history::{EVENTS, PAYMENTS, ROWS};
+use crate::story::World;
+
+pub(crate) use self::transactions::{PAYER, PAYER_OFFSET};
+
+/// The values of the field `g`, by which totals are grouped.
+pub(crate) const GROUPS: i64 = 5;
+
+/// Starts the clients of a round, and returns each with its name.
+pub(crate) fn start(world: &Arc<World>, round: usize) -> Vec<(String, JoinHandle<()>)> {
+    let mut threads = Vec::new();
+    let mut spawn = |name: String, run: Box<dyn FnOnce(&World) + Send>| {
+        let (machine, world) =
+            (world.client_machines[threads.len() % world.client_machines.len()], Arc::clone(world));
+        threads.push((name, machine.spawn(move || run(&world))));
+    };
+    for (at, topic) in [EVENTS, EVENTS, ROWS].into_iter().enumerate() {
+        spawn(
+            format!("the producer of {topic}"),
+            Box::new(move |world| producers::run(world, topic, 3 * round + at)),
+        );
+    }
+    let read = [EVENTS].into_iter().chain(world.settings.has_transactions.then_some(PAYMENTS));
+    for partition in read.flat_map(|topic| (0..world.settings.partitions).map(move |index| (topic, index))) {
+        spawn(format!("the reader of {partition:?}"), Box::new(move |world| readers::run(world, partition)));
+    }
+    spawn("the observer of leaders".to_owned(), Box::new(readers::observe_leaders));
+    if world.settings.has_transactions {
+        spawn("the producer of transactions".to_owned(), Box::new(transactions::run));
+    }
+    for member in (0..members::MEMBERS).filter(|_| world.settings.has_group) {
+        spawn(format!("member {member} of the group"), Box::new(move |world| members::run(world, member)));
+    }
+    threads
+}
+
+/// Returns a value that stages can sum up. `id` makes it unique.
+fn value(world: &World, random: &mut impl rand::RngExt, id: &str) -> String {
+    let padding = "x".repeat(random.random_range(0..=world.settings.padding_bytes_max));
+    json!({"id": id, "g": random.random_range(0..GROUPS), "x": random.random_range(1..1000), "pad": padding})
+        .to_string()
+}

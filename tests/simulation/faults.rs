@@ -1,0 +1,213 @@
+//! The faults of a round. Several may overlap, and each ends after a random time.
+
+use std::collections::BTreeMap;
+use std::thread::sleep;
+use std::time::Duration;
+
+use rand::RngExt as _;
+use rand::rngs::SmallRng;
+use rand::seq::IndexedRandom as _;
+use simulated_machines::{DiskFaults, Link, Machine, count, now};
+
+use crate::cluster::Broker;
+use crate::settings::{about, one_of, random};
+use crate::story::World;
+
+/// The mean durations of a fault, from less than a heartbeat to more than each timeout of the brokers.
+const DURATIONS_MS: [u64; 6] = [100, 1000, 2500, 5000, 12_000, 30_000];
+/// How often the faults look for nodes that have exited, to start them again as systemd would.
+const STEP: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fault {
+    Kill,
+    Stop,
+    PowerCut,
+    PowerCutOfAll,
+    Hang,
+    /// Between two machines, in one direction.
+    CutLink,
+    /// A broker reaches no other one, but its clients reach it.
+    Isolate,
+    /// Between all machines of two random halves.
+    Split,
+    ResetConnections,
+    SlowLinks,
+    SlowDisk,
+    FullDisk,
+    FailedSync,
+    WrongClock,
+    FailingServices,
+}
+
+impl Fault {
+    pub(crate) const ALL: [Self; 15] = [
+        Self::Kill,
+        Self::Stop,
+        Self::PowerCut,
+        Self::PowerCutOfAll,
+        Self::Hang,
+        Self::CutLink,
+        Self::Isolate,
+        Self::Split,
+        Self::ResetConnections,
+        Self::SlowLinks,
+        Self::SlowDisk,
+        Self::FullDisk,
+        Self::FailedSync,
+        Self::WrongClock,
+        Self::FailingServices,
+    ];
+}
+
+type Mend<'a> = Box<dyn FnOnce() + 'a>;
+
+struct Faults<'a> {
+    world: &'a World,
+    random: SmallRng,
+    /// The ends of the faults, each with its time and its name.
+    ends: Vec<(Duration, String, Mend<'a>)>,
+    /// By a broker's id: the time before which it is not started.
+    down_until: BTreeMap<i32, Duration>,
+}
+
+/// Causes faults for the time of a round, and then ends them.
+pub(crate) fn run(world: &World) {
+    let mut faults = Faults { world, random: random(), ends: Vec::new(), down_until: BTreeMap::new() };
+    let (end, mut next) = (now() + world.settings.round_time, now());
+    while now() < end {
+        if now() >= next
+            && let Some(fault) = world.settings.faults.choose(&mut faults.random)
+        {
+            faults.begin(*fault);
+            next = now() + world.settings.fault_interval.mul_f64(faults.random.random_range(0.0..2.0));
+        }
+        faults.end_until(now());
+        for broker in &world.cluster.brokers {
+            // A node that has just exited starts in the next step.
+            if broker.reap().is_none()
+                && faults.down_until.get(&broker.id).is_none_or(|until| *until <= now())
+            {
+                broker.start();
+            }
+        }
+        sleep(about(&mut faults.random, STEP));
+    }
+    faults.end_until(Duration::MAX);
+}
+
+impl<'a> Faults<'a> {
+    fn end_until(&mut self, time: Duration) {
+        for (_, name, mend) in self.ends.extract_if(.., |(end, ..)| *end <= time) {
+            tracing::info!("{name} ends");
+            mend();
+        }
+    }
+
+    fn begin(&mut self, fault: Fault) {
+        let Self { world, random, .. } = self;
+        let (world, mean) = (*world, Duration::from_millis(one_of(random, &DURATIONS_MS)));
+        let (broker, end) =
+            (world.cluster.brokers.choose(random).expect("there is one"), now() + about(random, mean));
+        let name = format!("{fault:?} at broker {} ({})", broker.id, broker.machine.address());
+        tracing::info!("{name} begins");
+        count(&format!("fault: {fault:?}"));
+        let machine = broker.machine;
+        let mend: Mend<'a> = match fault {
+            Fault::Kill => return self.take_down(broker, Broker::kill, end),
+            Fault::Stop => return self.take_down(broker, Broker::ask_to_stop, end),
+            Fault::PowerCut => return self.take_down(broker, Broker::cut_power, end),
+            Fault::PowerCutOfAll => {
+                for broker in &world.cluster.brokers {
+                    let end = now() + about(&mut self.random, mean);
+                    self.take_down(broker, Broker::cut_power, end);
+                }
+                return;
+            }
+            Fault::Hang => {
+                machine.set_paused(true);
+                Box::new(move || machine.set_paused(false))
+            }
+            Fault::ResetConnections => {
+                return world.machines().for_each(|other| machine.reset_connections(other));
+            }
+            Fault::CutLink | Fault::Isolate | Fault::Split | Fault::SlowLinks => {
+                self.change_links(fault, machine)
+            }
+            Fault::SlowDisk | Fault::FullDisk | Fault::FailedSync => self.change_disk(fault, broker),
+            Fault::WrongClock => {
+                let size_ms = one_of(random, &[1000, 30_000, 600_000]);
+                machine.set_clock_error_ms(world.clock_ahead_ms() + random.random_range(-size_ms..size_ms));
+                Box::new(move || machine.set_clock_error_ms(world.clock_ahead_ms()))
+            }
+            Fault::FailingServices => {
+                world.services.stored.lock().failure_chance = one_of(random, &[0.2, 1.0]);
+                Box::new(|| world.services.stored.lock().failure_chance = 0.0)
+            }
+        };
+        self.ends.push((end, name, mend));
+    }
+
+    fn take_down(&mut self, broker: &Broker, how: fn(&Broker), until: Duration) {
+        how(broker);
+        self.down_until.insert(broker.id, until);
+    }
+
+    fn change_links(&mut self, fault: Fault, own: Machine) -> Mend<'a> {
+        let Self { world, random, .. } = self;
+        let all = Vec::from_iter(world.machines());
+        let between = |one: &[Machine], others: &[Machine]| {
+            let pairs =
+                one.iter().flat_map(|one| others.iter().flat_map(|other| [(*one, *other), (*other, *one)]));
+            Vec::from_iter(pairs.filter(|(one, other)| one != other))
+        };
+        let links = match fault {
+            Fault::CutLink => vec![one_of(random, &between(&[own], &all))],
+            Fault::Isolate => {
+                between(&[own], &Vec::from_iter(world.cluster.brokers.iter().map(|of| of.machine)))
+            }
+            Fault::Split => {
+                let (one, others): (Vec<_>, Vec<_>) = all.iter().partition(|_| random.random());
+                between(&one, &others)
+            }
+            _ => between(&[own], &all),
+        };
+        let link = match fault {
+            Fault::SlowLinks => Link {
+                is_cut: false,
+                delay_max: Duration::from_millis(one_of(random, &[20, 300, 2000])),
+                bytes_per_second: one_of(random, &[2e4, 1e6]),
+            },
+            _ => Link { is_cut: true, ..Link::default() },
+        };
+        tracing::info!(
+            ?link,
+            "links change: {:?}",
+            Vec::from_iter(links.iter().map(|of| (of.0.address(), of.1.address())))
+        );
+        links.iter().for_each(|(from, to)| from.set_link(*to, link));
+        Box::new(move || links.iter().for_each(|(from, to)| from.set_link(*to, Link::default())))
+    }
+
+    fn change_disk(&mut self, fault: Fault, broker: &'a Broker) -> Mend<'a> {
+        let (random, machine, mut faulty) = (&mut self.random, broker.machine, DiskFaults::default());
+        match fault {
+            Fault::SlowDisk => {
+                faulty.sync_time_max = Duration::from_millis(one_of(random, &[100, 800, 4000]))
+            }
+            Fault::FullDisk => {
+                faulty.capacity_bytes = machine.used_disk_bytes() + one_of(random, &[0, 1 << 16, 1 << 22])
+            }
+            _ => faulty.sync_failure_chance = one_of(random, &[0.02, 1.0]),
+        }
+        tracing::info!(?faulty, "the disk changes");
+        machine.change_disk(|disk| *disk = faulty);
+        Box::new(move || {
+            machine.change_disk(|disk| *disk = DiskFaults::default());
+            // After a write or a sync has failed, the manual asks for a restart.
+            if fault != Fault::SlowDisk && machine.take_failed_writes() > 0 {
+                broker.kill();
+            }
+        })
+    }
+}

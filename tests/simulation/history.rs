@@ -1,0 +1,58 @@
+//! What the clients were told. The checks compare it with the topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::kafka::{Partition, Record};
+
+/// Has all records of two idempotent producers, for ever.
+pub(crate) const EVENTS: &str = "events";
+/// Is compacted, and has the updates and deletes of a table.
+pub(crate) const ROWS: &str = "rows";
+/// Has transactions.
+pub(crate) const PAYMENTS: &str = "payments";
+
+#[derive(Default)]
+pub(crate) struct History {
+    /// The acknowledged batches of each idempotent producer and partition, in their order.
+    pub(crate) acknowledged: Vec<Acknowledged>,
+    /// What the readers have got, by its offset.
+    pub(crate) seen: BTreeMap<Partition, BTreeMap<i64, Record>>,
+    /// By their numbers.
+    pub(crate) transactions: Vec<Transaction>,
+    /// The offset that these have committed may have expired.
+    pub(crate) transactions_before_weeks: usize,
+    /// The leader that a broker has named for a leader epoch.
+    pub(crate) leaders: BTreeMap<(String, i32, i32), i32>,
+    /// By partition: the member that believes to own it, and the time until which its session surely lasts.
+    pub(crate) owners: BTreeMap<i32, (usize, Duration)>,
+    /// By partition.
+    pub(crate) commits: BTreeMap<i32, Commits>,
+    /// By the number of a backup's job: how many batches were acknowledged before it began.
+    pub(crate) backup_jobs: BTreeMap<u64, usize>,
+    /// The same by the ids of the complete backups.
+    pub(crate) backups: BTreeMap<String, usize>,
+}
+
+pub(crate) struct Acknowledged {
+    pub(crate) partition: Partition,
+    pub(crate) producer: usize,
+    /// Is unknown if the broker has only said that it has the batch already.
+    pub(crate) base_offset: Option<i64>,
+    pub(crate) records: Vec<Record>,
+}
+
+pub(crate) struct Transaction {
+    pub(crate) records: Vec<(Partition, Record)>,
+    /// Is unknown if its producer has asked for a commit, and was not told the outcome.
+    pub(crate) is_committed: Option<bool>,
+}
+
+/// The offsets of a group in one partition. Each commit has a higher number than all before it.
+#[derive(Default, Clone)]
+pub(crate) struct Commits {
+    pub(crate) sent: i64,
+    pub(crate) acknowledged: Option<i64>,
+    /// These may arrive at any later time.
+    pub(crate) unanswered: BTreeSet<i64>,
+}

@@ -1,0 +1,119 @@
+//! What an administrator does during the faults. Any request may fail, and none may change a result.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use millstream_wire::alter_partition_reassignments_request::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
+use millstream_wire::elect_leaders_request::ElectLeadersRequest;
+use rand::RngExt as _;
+use rand::seq::{IndexedRandom as _, IteratorRandom as _, SliceRandom as _};
+use serde_json::{Value, json};
+use simulated_machines::count;
+
+use crate::admin;
+use crate::cluster::Broker;
+use crate::kafka::{Client, REQUEST_TIMEOUT_MS, Target, check};
+use crate::pipeline::{self, NAME};
+use crate::settings::about;
+use crate::story::World;
+
+pub(crate) const BACKUP_URL: &str = "s3://bucket/backups";
+const INTERVAL: Duration = Duration::from_secs(4);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Chore {
+    MoveReplicas,
+    ElectLeaders,
+    Backup,
+    Deploy,
+    RollBack,
+    Pause,
+    Checkpoint,
+    Rebuild,
+}
+
+impl Chore {
+    pub(crate) const ALL: [Self; 8] = [
+        Self::MoveReplicas,
+        Self::ElectLeaders,
+        Self::Backup,
+        Self::Deploy,
+        Self::RollBack,
+        Self::Pause,
+        Self::Checkpoint,
+        Self::Rebuild,
+    ];
+}
+
+pub(crate) fn run(world: &World) {
+    let mut client = Client::new(&world.cluster);
+    while world.has_load()
+        && let Some(&chore) = world.settings.chores.choose(&mut client.random)
+    {
+        let broker = world.cluster.brokers.choose(&mut client.random).expect("there is one");
+        if perform(world, &mut client, chore, broker).is_some() {
+            count(&format!("operator: {chore:?}"));
+        }
+        sleep(about(&mut client.random, INTERVAL));
+    }
+}
+
+fn perform(world: &World, client: &mut Client<'_>, chore: Chore, broker: &Broker) -> Option<()> {
+    let post =
+        |path: &str, body| admin::post(broker, &format!("/v1/pipelines/{NAME}/{path}"), &body).ok().map(drop);
+    match chore {
+        Chore::MoveReplicas => move_replicas(world, client),
+        Chore::ElectLeaders => {
+            let request = ElectLeadersRequest {
+                election_type: 0,
+                topic_partitions: None,
+                timeout_ms: REQUEST_TIMEOUT_MS,
+            };
+            client.call(Target::Broker(broker.id), 2, &request, |answer| check(answer.error_code)).ok()
+        }
+        Chore::Backup => {
+            let acknowledged = world.history.lock().acknowledged.len();
+            let job =
+                admin::post(broker, "/v1/backups/jobs", &json!({"action": "create", "url": BACKUP_URL}))
+                    .ok()?;
+            world.history.lock().backup_jobs.insert(job["number"].as_u64()?, acknowledged);
+            Some(())
+        }
+        _ if world.settings.stages.is_empty() => None,
+        Chore::Deploy => post(
+            "plugins/pass/deploy",
+            json!({"config": pipeline::filter(client.random.random_range(1..1000))}),
+        ),
+        Chore::RollBack => post("plugins/pass/rollback", json!({})),
+        Chore::Pause => {
+            let paused = post("pause", Value::Null);
+            sleep(about(&mut client.random, INTERVAL));
+            post("resume", Value::Null).and(paused)
+        }
+        Chore::Checkpoint => post("checkpoints", Value::Null),
+        Chore::Rebuild => post("rebuild", json!({})),
+    }
+}
+
+/// Gives a partition of any topic, also an internal one, other replicas.
+fn move_replicas(world: &World, client: &mut Client<'_>) -> Option<()> {
+    let topics = client.topics(Target::Any).ok()?;
+    let random = &mut client.random;
+    let (name, partitions) = topics.iter().choose(random)?;
+    let partition = partitions.choose(random)?;
+    let mut replicas = Vec::from_iter(world.cluster.brokers.iter().map(|broker| broker.id));
+    replicas.shuffle(random);
+    replicas.truncate(if name.starts_with("__") { 3 } else { world.settings.replicas });
+    tracing::info!(name, partition.partition_index, ?replicas, "the operator moves replicas");
+    let moved =
+        ReassignablePartition { partition_index: partition.partition_index, replicas: Some(replicas) };
+    let topics = vec![ReassignableTopic { name: name.into(), partitions: vec![moved] }];
+    let request =
+        AlterPartitionReassignmentsRequest { timeout_ms: REQUEST_TIMEOUT_MS, topics, ..Default::default() };
+    let answer = client.call(Target::Any, 0, &request, |answer| {
+        check(answer.error_code).and_then(|()| check(answer.responses[0].partitions[0].error_code))
+    });
+    answer.ok()
+}

@@ -1,0 +1,111 @@
+//! The pipeline that a seed runs, and the machine code of its plugins.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::OnceLock;
+
+use millstream_runtime::engine::EngineConfig;
+use millstream_runtime::loader::PluginEngine;
+use serde_json::{Map, Value, json};
+use simulated_machines::{Content, Machine, outside};
+
+use crate::history::{EVENTS, PAYMENTS, ROWS};
+use crate::story::World;
+
+pub(crate) const NAME: &str = "shop";
+/// Each stage writes the topic `shop.NAME`.
+pub(crate) const PARTS: [&str; 7] = ["copy", "counts", "totals", "paid", "query", "lookup", "sink"];
+/// The table that `lookup` reads. It is written once, before the pipeline starts.
+pub(crate) const NAMES: &str = "names";
+/// The cache of machine code on each simulated machine. A simulated node can't start the process that compiles.
+pub(crate) const COMPILED_DIR: &str = "/compiled";
+const PLUGINS: [&str; 7] = ["aggregate", "enrich", "filter", "http-sink", "regroup", "rekey", "sql"];
+
+/// The cache on the real machine, which the other tests share.
+fn real_cache() -> PathBuf {
+    let program = std::env::current_exe().expect("this program has a path");
+    let is_target = |dir: &&std::path::Path| dir.join("CACHEDIR.TAG").exists();
+    program
+        .ancestors()
+        .find(is_target)
+        .map_or_else(std::env::temp_dir, |target| target.join("tmp"))
+        .join("simulation")
+}
+
+fn builtins() -> impl Iterator<Item = &'static millstream_builtin::Builtin> {
+    PLUGINS.into_iter().map(|name| millstream_builtin::find(name).expect("it is built in"))
+}
+
+pub(crate) fn compile_plugins() {
+    let engine = PluginEngine::new(EngineConfig { cache_dir: Some(real_cache()), ..EngineConfig::default() });
+    builtins().for_each(|plugin| drop(engine.load(&plugin.component()).expect("a built-in plugin compiles")));
+}
+
+pub(crate) fn install_plugins(machine: Machine) {
+    static FILES: OnceLock<Vec<(String, Content)>> = OnceLock::new();
+    let read = || {
+        let entries = fs::read_dir(real_cache()).expect("the plugins are compiled").flatten();
+        let mut names = Vec::from_iter(entries.filter_map(|entry| entry.file_name().into_string().ok()));
+        names.retain(|name| builtins().any(|plugin| name.starts_with(plugin.sha256)));
+        names.sort();
+        let content = |name: &String| Content::new(&fs::read(real_cache().join(name)).expect("it is listed"));
+        names.iter().map(|name| (format!("{COMPILED_DIR}/{name}"), content(name))).collect()
+    };
+    outside(|| FILES.get_or_init(read))
+        .iter()
+        .for_each(|(path, content)| machine.add_file(path, content.clone()));
+}
+
+/// Returns a configuration of the plugin `pass`. Each lets all records through, so a deploy changes no result.
+pub(crate) fn filter(version: i64) -> Value {
+    json!({"field": "x", "gte": -version})
+}
+
+fn stage(name: &str) -> Value {
+    let values = json!({"n": "count", "x": {"sum": "x"}});
+    let totals = json!({"plugin": "builtin:aggregate", "config": {"by": "g", "values": values}});
+    let with = |mut stage: Value, from: &str| {
+        stage["from"] = from.into();
+        stage
+    };
+    match name {
+        "copy" => json!({"from": EVENTS, "plugin": "pass"}),
+        // Its state has the partitions of its input, and no shuffle.
+        "counts" => json!({"from": EVENTS, "plugin": "builtin:aggregate", "config": {"values": values}}),
+        "totals" => with(totals, ROWS),
+        "paid" => with(totals, PAYMENTS),
+        "query" => json!({"sql": format!("SELECT g, count(*) AS n, sum(x) AS x FROM {EVENTS} GROUP BY g")}),
+        "lookup" => {
+            let config = json!({"table": "name", "by": "g"});
+            json!({"from": EVENTS, "plugin": "builtin:enrich", "config": config, "tables": {"name": NAMES}})
+        }
+        other => unreachable!("{other} is not a stage"),
+    }
+}
+
+/// Returns the request that applies the file.
+pub(crate) fn apply_request(world: &World) -> Value {
+    let settings = &world.settings;
+    let (mut topics, mut stages) = (Map::new(), Map::new());
+    topics.insert(EVENTS.to_owned(), json!({"columns": "g bigint, x bigint", "kind": "events"}));
+    for name in settings.stages.iter().filter(|name| **name != "sink") {
+        let policy = if ["copy", "lookup"].contains(name) { "delete" } else { "compact" };
+        let config = json!({"cleanup.policy": policy, "retention.ms": -1});
+        topics.insert(format!("{NAME}.{name}"), json!({"partitions": settings.partitions, "config": config}));
+        let mut stage = stage(name);
+        stage["to"] = format!("{NAME}.{name}").into();
+        stages.insert((*name).to_owned(), stage);
+    }
+    let mut file = json!({"pipeline": NAME, "edition": 2, "topics": topics, "stages": stages});
+    if settings.stages.contains(&"copy") {
+        file["plugins"]["pass"] = json!({"file": "builtin:filter", "config": filter(0)});
+    }
+    if settings.stages.contains(&"sink") {
+        let url = world.services.url();
+        let config = json!({"url": format!("{url}/receiver")});
+        file["plugins"]["post"] =
+            json!({"file": "builtin:http-sink", "config": config, "grants": {"http": [url]}});
+        file["sinks"] = json!({"sink": {"from": EVENTS, "plugin": "post"}});
+    }
+    json!({"file": "shop.yaml", "text": file.to_string(), "plugins": {}})
+}

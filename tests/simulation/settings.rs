@@ -1,0 +1,114 @@
+//! What a seed chooses before the start. Each feature and each kind of fault is off in many seeds, so that the others
+//! meet more often.
+
+use std::time::Duration;
+
+use rand::rngs::SmallRng;
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
+use simulated_machines::Timing;
+
+use crate::faults::Fault;
+use crate::operator::Chore;
+
+#[derive(Debug)]
+pub(crate) struct Settings {
+    pub(crate) timing: Timing,
+    pub(crate) nodes: usize,
+    pub(crate) cores: usize,
+    pub(crate) replicas: usize,
+    pub(crate) partitions: i32,
+    /// The keys of the brokers that don't have their defaults.
+    pub(crate) config: Vec<(&'static str, &'static str)>,
+    pub(crate) segment_ms: Option<&'static str>,
+    pub(crate) rounds: usize,
+    pub(crate) round_time: Duration,
+    pub(crate) faults: Vec<Fault>,
+    /// The mean times between two faults, and between two writes of a client.
+    pub(crate) fault_interval: Duration,
+    pub(crate) write_interval: Duration,
+    pub(crate) padding_bytes_max: usize,
+    pub(crate) chores: Vec<Chore>,
+    pub(crate) has_transactions: bool,
+    pub(crate) has_group: bool,
+    pub(crate) has_tiering: bool,
+    /// The parts of [`crate::pipeline`] that run.
+    pub(crate) stages: Vec<&'static str>,
+}
+
+/// Each key gets one of these values, or keeps its default.
+const CONFIG: [(&str, &[&str]); 12] = [
+    ("replica.selector.class", &["org.apache.kafka.common.replica.RackAwareReplicaSelector"]),
+    ("tail.cache.bytes", &["0", "65536"]),
+    ("block.cache.bytes", &["0"]),
+    ("log.dir.segment.bytes", &["16777216"]),
+    ("log.dirs", &["/data/one,/data/two"]),
+    ("replica.lag.time.max.ms", &["1000", "3000"]),
+    ("broker.session.timeout.ms", &["1000", "4000"]),
+    ("leader.imbalance.check.interval.seconds", &["5"]),
+    ("log.retention.check.interval.ms", &["2000"]),
+    ("log.cleaner.backoff.ms", &["1000"]),
+    ("log.scrub.interval.ms", &["10000"]),
+    ("remote.log.manager.task.interval.ms", &["500", "2000"]),
+];
+
+/// Returns the generator of a part of the story. The operating system's random bytes come from the seed, too.
+pub(crate) fn random() -> SmallRng {
+    SmallRng::seed_from_u64(getrandom::u64().expect("a simulated machine has random bytes"))
+}
+
+pub(crate) fn one_of<T: Copy>(random: &mut SmallRng, all: &[T]) -> T {
+    *all.choose(random).expect("there is a choice")
+}
+
+/// Returns a time between half of the mean and one and a half.
+pub(crate) fn about(random: &mut SmallRng, mean: Duration) -> Duration {
+    mean.mul_f64(random.random_range(0.5..1.5))
+}
+
+fn some_of<T: Copy>(random: &mut SmallRng, all: &[T]) -> Vec<T> {
+    let share = one_of(random, &[0.2, 0.4, 0.8]);
+    all.iter().copied().filter(|_| random.random_bool(share)).collect()
+}
+
+impl Settings {
+    pub(crate) fn of(seed: u64) -> Self {
+        let random = &mut SmallRng::seed_from_u64(!seed);
+        let ms = |random: &mut SmallRng, all: &[u64]| Duration::from_millis(one_of(random, all));
+        let nodes = one_of(random, &[1, 2, 3, 3, 3, 3, 3, 4, 4, 5]);
+        let mut config =
+            Vec::from_iter(some_of(random, &CONFIG).iter().map(|(key, all)| (*key, one_of(random, all))));
+        config.push(("min.insync.replicas", one_of(random, &["1", "2"])));
+        config.push(("offsets.topic.num.partitions", one_of(random, &["1", "3"])));
+        config.push(("transaction.state.log.num.partitions", one_of(random, &["1", "3"])));
+        let (stall_chance, stall_ms) = one_of(random, &[(0.0, 0), (0.01, 5), (0.002, 100), (0.0002, 2000)]);
+        Self {
+            timing: Timing {
+                switch_chance: one_of(random, &[0.01, 0.1, 0.5]),
+                stall_chance,
+                stall_max: Duration::from_millis(stall_ms),
+            },
+            nodes,
+            cores: one_of(random, &[1, 2, 4]),
+            replicas: nodes.min(one_of(random, &[1, 2, 3, 3, 3])),
+            partitions: one_of(random, &[1, 2, 4]),
+            config,
+            segment_ms: one_of(random, &[None, Some("2000"), Some("10000")]),
+            rounds: one_of(random, &[1, 1, 2]),
+            round_time: ms(random, &[15_000, 30_000, 60_000]),
+            faults: some_of(random, &Fault::ALL),
+            fault_interval: ms(random, &[1000, 3000, 8000]),
+            write_interval: ms(random, &[100, 300, 1500]),
+            padding_bytes_max: one_of(random, &[0, 200, 20_000]),
+            chores: some_of(random, &Chore::ALL),
+            has_transactions: random.random(),
+            has_group: random.random(),
+            has_tiering: random.random_bool(0.3),
+            stages: if random.random() { some_of(random, &crate::pipeline::PARTS) } else { Vec::new() },
+        }
+    }
+
+    pub(crate) fn has_backups(&self) -> bool {
+        self.chores.contains(&Chore::Backup)
+    }
+}
