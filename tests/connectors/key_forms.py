@@ -38,7 +38,11 @@ def results(node, topic):
 
 
 def expect_stop(node, reason):
-    eventually(lambda: reason in node.attempt("status", "--json").stdout, reason)
+    def reasons():
+        stages = json.loads(node.attempt("status", "--json").stdout)["stages"]
+        return " ".join(stage["reason"] for stage in stages if stage["state"] == "failed")
+
+    eventually(lambda: reason in reasons(), reason)
 
 
 def pairs(node, topic):
@@ -348,10 +352,11 @@ def found_groups(node, topic):
 def test_a_field_finds_only_its_own_value_among_the_keys_of_a_stage(node):
     text_query = 'SELECT k, count(*) AS n FROM "@texts" GROUP BY k'
     writers = {"totals": totals("k"), "query": {"sql": text_query}, "keyed": {"from": "@some", "by": "k"}}
+    writers["filtered"] = {"sql": 'SELECT k FROM "@totals" WHERE total > 0'}
     texts = [k for k in GROUPS if k is None or isinstance(k, str)]
-    groups_in = {"totals": GROUPS, "query": texts, "keyed": GROUPS[1:]}
+    groups_in = {"totals": GROUPS, "query": texts, "keyed": GROUPS[1:], "filtered": GROUPS}
     topics = {"@later": TABLE, "@some": EVENTS, "@texts": EVENTS | {"columns": "k text"}}
-    topics |= {f"@{table}": TABLE for table in writers}
+    topics |= {f"@{table}": TABLE for table in writers} | {"@totals": TABLE | {"columns": "k jsonb, total int"}}
     for edition in (1, 2):
         name, readers = f"own{edition}", {one: of for table in writers for one, of in readers_of(table).items()}
         apply(node, name, writers | readers, topics, edition=edition)
@@ -388,17 +393,32 @@ def test_a_text_finds_its_own_group_beside_its_twin(node):
 
 
 @not_in_gate
-def test_the_text_null_stops_at_a_row_that_does_not_show_its_group(node):
+def test_a_reader_stops_at_a_row_that_does_not_show_what_its_key_means(node):
     counts = {"plugins": [totals("k"), builtin("jq", program="{total}")]}
-    for at, (reader, stage) in enumerate(readers_of("totals").items()):
+    cases = [(reader, doubtful) for reader in readers_of("totals").items() for doubtful in ("null", 1.1)]
+    for at, ((reader, stage), doubtful) in enumerate(cases):
         name = f"hidden{at}"
         apply(node, name, {"totals": counts, reader: stage}, {"@later": TABLE, "@totals": TABLE}, edition=2)
-        send(node, f"{name}.in", enumerate({"k": k, "total": 1} for k in (None, "a")))
+        send(node, f"{name}.in", enumerate({"k": k, "total": 1} for k in (None, "1.10")))
         node.run("pipeline", "flush", name)
-        send(node, f"{name}.later", [(0, {"n": 0, "k": "a"})])
-        until_equal(lambda of=f"{name}.{reader}": found_groups(node, of), {0: [None]}, "other texts find their rows")
-        send(node, f"{name}.later", [(1, {"n": 1, "k": "null"})])
-        expect_stop(node, "may belong to another group")
+        send(node, f"{name}.later", [(0, {"n": 0, "k": "1.10"})])
+        until_equal(lambda of=f"{name}.{reader}": found_groups(node, of), {0: [None]}, "the text finds its row")
+        send(node, f"{name}.later", [(1, {"n": 1, "k": doubtful})])
+        expect_stop(node, "its row does not show which")
+        node.run("pipeline", "delete", name)
+
+
+@not_in_gate
+def test_a_producer_may_write_to_the_table_of_a_stage(node):
+    seeded = [('{"k":7}', {"k": 7}), ('"EUR"', {"k": "EUR"}), ("1.50", {"k": 1.5})]
+    for edition in (1, 2):
+        name, readers = f"both{edition}", readers_of("totals")
+        apply(node, name, {"totals": totals("k")} | readers, {"@later": TABLE, "@totals": TABLE}, edition=edition)
+        send(node, f"{name}.totals", seeded)
+        send(node, f"{name}.later", enumerate({"n": n} | row for n, (_, row) in enumerate(seeded)))
+        for reader in ("config_totals", "stage_totals"):
+            until_equal(lambda of=f"{name}.{reader}": found_groups(node, of), {0: [7], 1: ["EUR"], 2: [1.5]}, reader)
+        expect_stop(node, "the stage that writes its table makes plain keys")
         node.run("pipeline", "delete", name)
 
 
@@ -416,6 +436,7 @@ def test_a_reader_stops_if_its_table_gets_a_writer_later(node):
     node.apply(file)
     for reader in readers:
         until_equal(lambda of=f"first.{reader}": found_groups(node, of), {0: None, 1: [8]}, reader)
+    node.run("pipeline", "delete", "first")
 
 
 def test_a_plugin_before_a_join_gets_the_key_as_it_was_written(node):

@@ -41,7 +41,10 @@ pub(crate) struct InstanceState {
 impl InstanceState {
     /// Returns the error of the state that has ended the last call, if there is one.
     pub(super) fn take_failure(&mut self) -> Option<PluginError> {
-        self.failure.take().map(|error| PluginError::State { reason: error.to_string() })
+        self.failure.take().map(|error| match error {
+            StateError::Fatal(reason) => PluginError::Stop(reason),
+            error => PluginError::State { reason: error.to_string() },
+        })
     }
 
     fn call(&mut self) -> Result<&mut StateCall, stores::Error> {

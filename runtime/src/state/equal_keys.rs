@@ -13,8 +13,8 @@ use millstream_description::Origin;
 use millstream_planner::stage::{EqualKeys, KeyWriter};
 use millstream_port::StateError;
 use millstream_value::key::{is_shortest_value, moved_places, number_in};
-use millstream_value::twins::{self, Group};
-use millstream_value::{Decimal, nesting};
+use millstream_value::key_field::{KeyField, doubt_about};
+use millstream_value::{Decimal, nesting, twins};
 use serde::de::{Deserializer as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
@@ -94,27 +94,18 @@ pub(super) fn mark_of(
 ) -> Result<&'static [u8], StateError> {
     let has_others = !rules.names.table.is_empty() || !indexed(copies, INDEX, 1)?.is_empty();
     Ok(match rules.names.writer {
-        KeyWriter::Totals(_) if has_others || is_partitioned => b"totals",
-        KeyWriter::Stage if has_others => b"stage",
+        Some(KeyWriter::Totals(_)) if has_others || is_partitioned => b"totals",
+        Some(KeyWriter::Stage(_)) if has_others => b"stage",
         _ if has_others => b"1",
         _ if is_partitioned => b"0",
         _ => b"",
     })
 }
 
-/// Returns the key of a lookup that must belong to the partition of its record. A plugin asks for other keys than
-/// arrays by their bytes first.
+/// Returns the key of a lookup that must belong to the partition of its record. Other equal keys than arrays may be in
+/// any partition, and are checked as [`candidates`].
 pub(super) fn placed(key: &[u8]) -> Option<&[u8]> {
     key.strip_prefix(QUERY).map_or(Some(key), |key| key.starts_with(b"[").then_some(key))
-}
-
-/// True if the key of a row is a text with exactly these bytes, although it may look like JSON.
-fn is_literal(key: &[u8], rules: &EqualKeys) -> bool {
-    match rules.names.writer {
-        KeyWriter::Producer => false,
-        KeyWriter::Stage => key.starts_with(b"\""),
-        KeyWriter::Totals(_) => true,
-    }
 }
 
 fn indexed(copies: &[&LocalCopy], prefix: &[u8], at_most: usize) -> Result<Vec<Vec<u8>>, StateError> {
@@ -128,44 +119,24 @@ pub(super) fn look_up(
     rules: &EqualKeys,
     key: &[u8],
 ) -> Result<Option<Entry>, StateError> {
+    let wanted = Key::parse(key);
     let first_row = |keys: &[Vec<u8>]| {
         let rows = table_rows::look_up(copies, truncates, keys, usize::MAX)?;
-        Ok::<_, StateError>(rows.into_iter().flatten().flatten().next())
-    };
-    let Some(wanted) = Key::parse(key) else { return first_row(&[key.to_vec()]) };
-    if let (KeyWriter::Totals(field), Some(text)) = (&rules.names.writer, wanted.text()) {
-        for key in wanted.usual_keys(key, rules) {
-            if let Some(row) = first_row(std::slice::from_ref(&key))?
-                && is_group_of((&key, &row.bytes), field, text, rules)?
-            {
+        for (key, row) in
+            keys.iter().zip(rows.into_iter().flatten()).filter_map(|(key, row)| Some((key, row?)))
+        {
+            if wanted.as_ref().map_or(Ok(true), |wanted| wanted.is_key_of(key, &row.bytes, rules))? {
                 return Ok(Some(row));
             }
         }
-        return Ok(None);
-    }
+        Ok(None)
+    };
+    let Some(wanted) = &wanted else { return first_row(&[key.to_vec()]) };
     if let Some(row) = first_row(&wanted.usual_keys(key, rules))? {
         return Ok(Some(row));
     }
     let entries = indexed(copies, &wanted.prefix_in_index(), usize::MAX)?;
     first_row(&wanted.keys_among(&entries, rules))
-}
-
-/// False if a row of totals has the key of a text, but belongs to another group.
-fn is_group_of(
-    (key, row): (&[u8], &[u8]),
-    field: &str,
-    text: &str,
-    rules: &EqualKeys,
-) -> Result<bool, StateError> {
-    if !twins::is_shared(key) {
-        return Ok(true);
-    }
-    match twins::group_of(key, row, field) {
-        Group::Unknown if rules.ignores_quotes => Err(StateError::Fatal(twins::doubt_about(text))),
-        // The first edition runs on.
-        Group::Unknown => Ok(true),
-        group => Ok(group == Group::Text(text.as_bytes())),
-    }
 }
 
 /// Returns the keys whose rows [`look_up`] would find in a table with this index.
@@ -181,26 +152,56 @@ impl Key {
     fn usual_keys(&self, bytes: &[u8], rules: &EqualKeys) -> Vec<Vec<u8>> {
         let mut usual = vec![bytes.to_vec(), self.plain(&self.values_for(&rules.names.table, rules))];
         usual.extend(self.values.first().filter(|_| !self.is_composite).map(|only| only.text.clone().into()));
-        usual.retain(|key| (key == bytes && is_literal(key, rules)) || self.finds_key(key, rules));
-        let has_twins = matches!(rules.names.writer, KeyWriter::Totals(_));
-        if let Some(text) = self.text().filter(|text| has_twins && twins::spells_value(text.as_bytes())) {
-            usual.insert(0, twins::key_of_text(text.as_bytes()));
+        usual.retain(|key| self.finds_key(key, rules));
+        // A stage writes a text as it is, even if that looks like JSON.
+        if let (Some(writer), Some(Value { text, spelling: Spelling::Quoted })) =
+            (&rules.names.writer, self.only())
+        {
+            usual.insert(0, text.clone().into());
+            if matches!(writer, KeyWriter::Totals(_)) && twins::spells_value(text.as_bytes()) {
+                usual.insert(0, twins::key_of_text(text.as_bytes()));
+            }
         }
         usual
     }
 
-    /// Returns the only value, if that is known to be a text.
-    fn text(&self) -> Option<&str> {
-        let only = self.values.first().filter(|_| !self.is_composite)?;
-        (only.spelling == Spelling::Quoted).then_some(&only.text)
+    fn only(&self) -> Option<&Value> {
+        self.values.first().filter(|_| !self.is_composite)
     }
 
     fn finds_key(&self, key: &[u8], rules: &EqualKeys) -> bool {
-        let row = match str::from_utf8(key) {
-            Ok(text) if is_literal(key, rules) => Some(Self::untyped(text)),
-            _ => Self::parse(key),
+        Self::parse(key).is_some_and(|row| self.finds(&row, rules))
+    }
+
+    /// False if a row with an equal key shows that a stage has made that key of another value, like `1.10` of a text.
+    fn is_key_of(&self, key: &[u8], row: &[u8], rules: &EqualKeys) -> Result<bool, StateError> {
+        let (Some(KeyWriter::Stage(field) | KeyWriter::Totals(field)), Some(own)) =
+            (&rules.names.writer, self.only())
+        else {
+            return Ok(true);
         };
-        row.is_some_and(|row| self.finds(&row, rules))
+        let is_shared = twins::is_shared(key) && own.spelling == Spelling::Quoted;
+        if !is_shared && own.is_written_as(key) {
+            return Ok(true);
+        }
+        // The key of a query has the type of its value.
+        let is_typed = |row: &Self| {
+            let is_own =
+                |value: &Value| value.spelling == Spelling::Json || own.is_written_as(value.text.as_bytes());
+            !row.names.is_empty() && row.only().is_some_and(is_own)
+        };
+        match KeyField::of(key, row, field) {
+            KeyField::Null => Ok(false),
+            KeyField::Text(text) => Ok(own.is_written_as(text.as_bytes())),
+            KeyField::Other => Ok(true),
+            // The first edition runs on.
+            KeyField::Unknown
+                if !rules.ignores_quotes || Self::parse(key).is_some_and(|row| is_typed(&row)) =>
+            {
+                Ok(true)
+            }
+            KeyField::Unknown => Err(StateError::Fatal(doubt_about(key))),
+        }
     }
 
     /// Returns the equal keys among entries of an index.
@@ -218,11 +219,7 @@ impl Key {
         let text = str::from_utf8(key).ok().filter(|_| key.len() <= KEY_BYTES_MAX)?;
         let is_json = text.trim_start().starts_with(['{', '[', '"']) && nesting::check(key).is_ok();
         let parsed = is_json.then(|| Self::of_json(serde_json::from_str(text).ok()?)).flatten();
-        parsed.or_else(|| Some(Self::untyped(text)))
-    }
-
-    fn untyped(text: &str) -> Self {
-        Self::single(Value { text: text.to_owned(), spelling: Spelling::Untyped })
+        parsed.or_else(|| Some(Self::single(Value { text: text.to_owned(), spelling: Spelling::Untyped })))
     }
 
     fn of_json(json: &RawValue) -> Option<Self> {
@@ -292,7 +289,7 @@ impl Key {
             return false;
         }
         if !self.is_composite {
-            return self.values[0].finds(&row.values[0], &rules.names.writer);
+            return self.values[0].finds(&row.values[0]);
         }
         let columns = if row.names.is_empty() { &rules.names.table } else { &row.names };
         self.values_for(columns, rules).iter().zip(&row.values).all(|(own, other)| {
@@ -337,24 +334,26 @@ impl Value {
     }
 
     /// Compares two whole keys. A number finds `1.50` for 1.5, but the text `1.1` does not find `1.10`.
-    fn finds(&self, row: &Self, writer: &KeyWriter) -> bool {
+    fn finds(&self, row: &Self) -> bool {
         use Spelling::{Json, Quoted};
-        match (self.spelling, row.spelling) {
-            (Quoted, Json) | (Json, Quoted) if self.text == "null" => false,
-            (_, Json) => self.text == row.text || self.text == row.shortest() || self.is_number_of(row),
-            // A stage writes a number in its shortest form, so each other spelling is a text.
-            (Json, _) if !writer.is_producer() => self.shortest() == row.text,
-            _ if !writer.is_producer() => self.text == row.text || self.without_fraction() == Some(&row.text),
-            _ => {
-                self.text == row.text
-                    || self.is_number_of(row)
-                    || self.without_fraction().is_some_and(|whole| row.without_fraction() == Some(whole))
-            }
+        if self.text == "null" && matches!((self.spelling, row.spelling), (Quoted, Json) | (Json, Quoted)) {
+            return false;
         }
+        self.text == row.text
+            || (self.spelling == Json && self.shortest() == row.shortest())
+            || (row.spelling == Json && self.text == row.shortest())
+            || self.without_fraction().is_some_and(|whole| row.without_fraction() == Some(whole))
     }
 
-    fn is_number_of(&self, row: &Self) -> bool {
-        self.spelling == Spelling::Json && self.shortest() == row.shortest()
+    /// True if a stage makes this key of the value. It writes a number in its shortest form.
+    fn is_written_as(&self, key: &[u8]) -> bool {
+        match self.spelling {
+            Spelling::Json => self.shortest().as_bytes() == key,
+            _ => {
+                self.text.as_bytes() == key
+                    || self.without_fraction().is_some_and(|whole| whole.as_bytes() == key)
+            }
+        }
     }
 }
 

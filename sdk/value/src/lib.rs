@@ -1,6 +1,7 @@
 //! The meaning of a field's path, of a number and of a key. The node, the SDK and the built-in plugins share it.
 
 pub mod key;
+pub mod key_field;
 pub mod nesting;
 pub mod scan;
 pub mod search;

@@ -3,7 +3,7 @@
 //! While both exist, the text has the key `["404"]`. That is also the key of a third group, the text `["404"]`. So the
 //! shuffle brings all three to one partition, where the totals notice a collision.
 
-use crate::{FieldPath, Number};
+use crate::Number;
 
 /// True if a text spells a value that is not a text.
 #[must_use]
@@ -42,36 +42,4 @@ pub fn value_in_third(json: &[u8]) -> Option<&[u8]> {
 #[must_use]
 pub fn is_shared(key: &[u8]) -> bool {
     key == b"null" || value_in_key(key).is_some()
-}
-
-/// The group of a row whose key [`is_shared`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Group<'k> {
-    Null,
-    Text(&'k [u8]),
-    /// A later plugin has removed or changed the group's field.
-    Unknown,
-}
-
-/// Reads the group from the field in which totals write it.
-#[must_use]
-pub fn group_of<'k>(key: &'k [u8], row: &[u8], field: &str) -> Group<'k> {
-    let json = FieldPath::direct(vec![field.to_owned()]).ok().and_then(|path| path.direct_field(row));
-    match json.and_then(|json| serde_json::from_str::<Option<String>>(json).ok()) {
-        Some(None) if key == b"null" => Group::Null,
-        Some(Some(text)) => {
-            let mut groups = [key].into_iter().chain(value_in_key(key));
-            groups.find(|group| *group == text.as_bytes()).map_or(Group::Unknown, Group::Text)
-        }
-        _ => Group::Unknown,
-    }
-}
-
-/// Says why a stage stops at a text that meets a row of an [unknown](Group::Unknown) group.
-#[must_use]
-pub fn doubt_about(text: &str) -> String {
-    format!(
-        "the text {text:?} has the key of a row of totals, which may belong to another group, like null: keep the field of \
-         the group in these rows"
-    )
 }

@@ -10,11 +10,11 @@ use serde_json::value::RawValue;
 pub const COLUMNS_HEADER: &str = "__by.columns";
 /// The same names in the order in which a query selects them. Its keys have them in the order of its input.
 pub const SELECTED_HEADER: &str = "__by.selected";
-/// Says that a stage has written the key of a referenced row. It is [`AS_TEXT`] or [`IN_DOUBT`].
+/// Says what a referenced row shows about a key like `1.10` or `null`. It is [`AS_TEXT`] or [`IN_DOUBT`].
 pub const FOUND_HEADER: &str = "__by.found";
-/// A key like `1.10` is not a number.
+/// The key is made of a text.
 pub const AS_TEXT: &[u8] = b"text";
-/// The key `null` may belong to the group null, or to that text.
+/// The row lacks the field that a stage has made the key of.
 pub const IN_DOUBT: &[u8] = b"doubt";
 
 /// Returns the JSON of each value of a key that is an array.

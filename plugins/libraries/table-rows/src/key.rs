@@ -1,6 +1,6 @@
 //! One form for the keys that mean the same row.
 
-use millstream_sdk::{Result, check_json_nesting, json_members};
+use millstream_sdk::{Decimal, Result, check_json_nesting, json_members};
 use record_identity::{canonical, hex, ignores_quotes, key_of_value, key_part, sha256};
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -60,6 +60,12 @@ pub fn key_of_values(values: &[&str]) -> Result<String> {
         [only] => Ok(key_of_value(only)?.into_owned()),
         _ => Ok(canonical(&format!("[{}]", values.join(",")))?.into_owned()),
     }
+}
+
+/// Returns `1.5` for `1.50`, and `None` unless the key is a number with zeros at the end of its fraction.
+pub fn unpadded(key: &[u8]) -> Option<&str> {
+    let text = str::from_utf8(key).ok().filter(|text| text.ends_with('0') && text.contains('.'))?;
+    Decimal::parse(text).map(|_| text.trim_end_matches('0').trim_end_matches('.'))
 }
 
 /// Returns the beginning for a key's entries in a store. That of no other key begins with it.

@@ -12,9 +12,9 @@ mod truncates;
 use millstream_sdk::description::{Origin, ROW_HEADER, UNCHANGED};
 use millstream_sdk::prelude::*;
 
-pub use key::{key_of_values, names_in_key, plain_key, prefix_of, with_key_parts};
+pub use key::{key_of_values, names_in_key, plain_key, prefix_of, unpadded, with_key_parts};
 pub use made_with::{MadeWith, changed};
-pub use millstream_value::twins;
+pub use millstream_value::{key_field, twins};
 pub use truncates::Truncates;
 
 /// The key of the timer for work that is too much for one call. A call gets it only once.

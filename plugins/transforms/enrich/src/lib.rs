@@ -162,9 +162,9 @@ enum Mark {
     /// Other partitions may have other keys.
     PlainPartition,
     OtherKeys,
-    /// A query or a stage's `by` has written them, so only those in braces are JSON.
+    /// A query or a stage's `by` writes them. The host checks each row whose key has another spelling.
     OfStage,
-    /// Each is a group as it is, or a twin.
+    /// Totals write them, so a key in braces may be a text, too.
     OfTotals,
 }
 

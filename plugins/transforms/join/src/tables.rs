@@ -8,10 +8,10 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, Expected, JsonFields, json_members};
 use serde::{Deserialize, Serialize};
 use table_rows::columns::{AS_TEXT, COLUMNS_HEADER, FOUND_HEADER, IN_DOUBT};
-use table_rows::twins;
+use table_rows::key_field::doubt_about;
 use table_rows::{
     MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, check_same_partition, check_same_table,
-    check_whole, continue_at_once, key_of_values, origin_of, plain_key, prefix_of, with_key_parts,
+    check_whole, continue_at_once, key_of_values, origin_of, plain_key, prefix_of, unpadded, with_key_parts,
 };
 
 use crate::config::Plan;
@@ -70,7 +70,7 @@ enum Found {
     ByValue,
     /// A stage has written its key, so `1.10` is a text.
     AsText,
-    /// Its key is `null`, and its group may be null or that text.
+    /// Its row does not show if its key is made of a text.
     InDoubt,
 }
 
@@ -199,14 +199,15 @@ impl Tables {
     fn partner_of(&self, row: &Row) -> Result<Option<Row>> {
         let Some(key) = row.foreign_key.as_ref().map(String::as_bytes) else { return Ok(None) };
         let partners = &self.rows[OTHER];
-        if let Some(partner) = partners.get(key)? {
-            if partner.found == Found::InDoubt {
-                return Err(Error::stop(twins::doubt_about("null")));
-            }
+        let unless_in_doubt = |key: &[u8]| match partners.get(key)? {
+            Some(Row { found: Found::InDoubt, .. }) => Err(Error::stop(doubt_about(key))),
+            partner => Ok(partner),
+        };
+        if let Some(partner) = if key == b"null" { unless_in_doubt(key)? } else { partners.get(key)? } {
             return Ok(Some(partner));
         }
         if row.is_number {
-            return self.padded.get(key)?.iter().flatten().min().map_or(Ok(None), |key| partners.get(key));
+            return self.padded.get(key)?.iter().flatten().min().map_or(Ok(None), |key| unless_in_doubt(key));
         }
         // A text that looks like JSON also equals the key with exactly its bytes.
         let partner = plain_key(key, false).map_or(Ok(None), |plain| partners.get(plain))?;
@@ -240,7 +241,7 @@ impl Tables {
         if let Some(number) = unpadded(key).filter(|_| table == OTHER && !self.by.is_empty()) {
             self.padded.modify(number, |keys| {
                 let others = keys.take().into_iter().flatten().filter(|other| other != key);
-                let own = row.as_ref().filter(|row| row.found.is_by_value()).map(|_| key.to_vec());
+                let own = row.as_ref().filter(|row| row.found != Found::AsText).map(|_| key.to_vec());
                 let all: Vec<_> = others.chain(own).collect();
                 *keys = (!all.is_empty()).then_some(all);
             })?;
@@ -334,12 +335,6 @@ fn shared_prefix(key: &[u8]) -> Vec<u8> {
         key = plain;
     }
     prefix_of(unpadded(&key).map_or(&key, str::as_bytes))
-}
-
-/// Returns `1.5` for `1.50`, and `None` unless the key is a number with zeros at the end of its fraction.
-fn unpadded(key: &[u8]) -> Option<&str> {
-    let text = str::from_utf8(key).ok().filter(|text| text.ends_with('0') && text.contains('.'))?;
-    Decimal::parse(text).map(|_| text.trim_end_matches('0').trim_end_matches('.'))
 }
 
 /// True for a key like `{"shop":null}`.

@@ -6,12 +6,12 @@ use millstream_sdk::description::KEY_FIELDS_HEADER;
 use millstream_sdk::json_members;
 use millstream_sdk::prelude::*;
 use millstream_value::key::places_by_name;
+use millstream_value::key_field::KeyField;
 use record_identity::canonical;
 use serde::Deserialize;
 use serde_json::Value;
 use table_rows::columns::{places_of_listed, places_of_namesakes, places_of_selected, values_of};
-use table_rows::twins::{self, Group};
-use table_rows::{names_in_key, plain_key};
+use table_rows::{names_in_key, plain_key, twins, unpadded};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -32,9 +32,6 @@ struct Key {
     /// True if no value is an array or an object.
     #[serde(default)]
     has_scalars: bool,
-    /// True if some keys may have a producer's spelling.
-    #[serde(default)]
-    has_foreign: bool,
 }
 
 #[derive(Clone, Copy, Deserialize, PartialEq, Eq)]
@@ -70,22 +67,30 @@ impl Columns {
         self.knows_all
     }
 
-    /// True if our stages have written this record's key of one column, so that a number has its shortest form.
-    pub(crate) fn is_own(&self, record: &Record<'_>) -> bool {
-        self.own_key(record).is_some()
+    /// Returns what a row shows about its key, if a stage has made that of one field, and a foreign key could misread it.
+    pub(crate) fn field_of_key(&self, record: &Record<'_>, key: &[u8]) -> Result<Option<KeyField>> {
+        let known =
+            self.topics.get(record.topic()).filter(|of| matches!(of.form, Form::Array | Form::Object));
+        let (Some([field]), Some(row)) = (known.map(|of| &of.names[..]), record.value()) else {
+            return Ok(None);
+        };
+        // The plain key of a number in an object has its shortest form.
+        let is_padded = key.contains(&b'.') && unpadded(&plain_key(key, false)?).is_some();
+        Ok((key == b"null" || is_padded).then(|| KeyField::of(key, row, field)))
     }
 
-    fn own_key(&self, record: &Record<'_>) -> Option<&Key> {
-        let key = self.topics.get(record.topic())?;
-        (key.names.len() == 1 && matches!(key.form, Form::Array | Form::Object) && !key.has_foreign)
-            .then_some(key)
-    }
-
-    /// Returns the group of a row of totals that has the key `null`.
-    pub(crate) fn group_of_null(&self, record: &Record<'_>) -> Option<Group<'static>> {
-        let row = record.value().filter(|_| record.key() == Some(b"null"))?;
-        let key = self.own_key(record).filter(|key| key.has_scalars)?;
-        Some(twins::group_of(b"null", row, &key.names[0]))
+    /// Rejects a row whose key [is taken for a text](Self::is_text), although its field shows that the key is JSON.
+    pub(crate) fn check_text(&self, record: &Record<'_>, key: &[u8]) -> Result<()> {
+        let Some((known, row)) = self.topics.get(record.topic()).zip(record.value()) else { return Ok(()) };
+        match KeyField::of(key, row, &known.names[0]) {
+            KeyField::Text(text) if text.as_bytes() == key => Ok(()),
+            KeyField::Unknown => Ok(()),
+            _ => Err(Error::reject(format!(
+                "its key {} is JSON, and the stage that writes its table makes plain keys: let the producer do the same, \
+                 or give it another topic",
+                String::from_iter(String::from_utf8_lossy(key).chars().take(100))
+            ))),
+        }
     }
 
     pub(crate) fn has_foreign_key(&self) -> bool {

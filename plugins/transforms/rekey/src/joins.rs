@@ -4,10 +4,10 @@ use millstream_sdk::RecordBuilder;
 use millstream_sdk::description::{NUMBER_HEADER, WRITTEN_HEADER};
 use millstream_sdk::prelude::*;
 use millstream_value::key::number_in;
+use millstream_value::key_field::KeyField;
 use record_identity::ignores_quotes;
 use serde_json::Value;
 use table_rows::columns::{AS_TEXT, COLUMNS_HEADER, FOUND_HEADER, IN_DOUBT, SELECTED_HEADER};
-use table_rows::twins::Group;
 use table_rows::{plain_key, shuffle};
 
 use crate::columns::Columns;
@@ -88,6 +88,9 @@ pub(crate) fn row<'o, 'r>(
     // The join reads a key as JSON, so a text that looks like JSON gets quotes.
     let quoted =
         (is_text && columns.knows_all()).then(|| Value::from(String::from_utf8_lossy(key)).to_string());
+    if quoted.is_some() {
+        columns.check_text(record, key)?;
+    }
     let row = quoted.as_ref().map_or(key, String::as_bytes);
     if columns.has_foreign_key() {
         let names = if is_everywhere { columns.names_of(record, row)? } else { Vec::new() };
@@ -99,14 +102,14 @@ pub(crate) fn row<'o, 'r>(
         }
     }
     if is_everywhere {
-        let group = columns.group_of_null(record);
-        if group == Some(Group::Unknown) && ignores_quotes() {
-            output = output.header(FOUND_HEADER, IN_DOUBT);
-        } else if key.contains(&b'.') && columns.is_own(record) {
-            output = output.header(FOUND_HEADER, AS_TEXT);
+        let field = columns.field_of_key(record, key)?;
+        match field {
+            Some(KeyField::Text(_)) => output = output.header(FOUND_HEADER, AS_TEXT),
+            Some(KeyField::Unknown) if ignores_quotes() => output = output.header(FOUND_HEADER, IN_DOUBT),
+            _ => {}
         }
         // No foreign key refers to the group null.
-        return Ok(shuffle::output(record, Some(row), exists && group != Some(Group::Null), output));
+        return Ok(shuffle::output(record, Some(row), exists && field != Some(KeyField::Null), output));
     }
     let plain = plain_key(row, true)?;
     if is_text && plain != key {

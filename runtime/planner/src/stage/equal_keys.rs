@@ -15,25 +15,17 @@ pub struct EqualKeys {
 pub struct KeyNames {
     pub record: Vec<String>,
     pub table: Vec<String>,
-    #[serde(default, skip_serializing_if = "KeyWriter::is_producer")]
-    pub writer: KeyWriter,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writer: Option<KeyWriter>,
 }
 
-/// Who has written a table's keys of one column. Our stages write a number in its shortest form, so their key `7.0` is a text.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The stage that writes a table's keys of one column, with the field that it makes them of. Producers may write there, too.
+/// So this only says where a row shows [what its key means](millstream_value::key_field).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyWriter {
-    /// Anybody, so a key may be JSON, and a number may have any spelling.
-    #[default]
-    Producer,
-    /// A query, or a stage's `by`. A key in braces is JSON.
-    Stage,
-    /// Totals by this field. No key is JSON, but that of a [twin](millstream_value::twins).
+    /// A query, or a stage's `by`.
+    Stage(String),
+    /// Their keys may be those of [twins](millstream_value::twins).
     Totals(String),
-}
-
-impl KeyWriter {
-    pub fn is_producer(&self) -> bool {
-        *self == Self::Producer
-    }
 }

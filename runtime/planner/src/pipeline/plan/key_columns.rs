@@ -31,9 +31,6 @@ pub(in crate::pipeline) struct KeyColumns {
     /// True for the groups of totals, which are neither arrays nor objects.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_scalars: bool,
-    /// True behind a join with a producer's table, whose rows without a partner keep their own spelling.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    has_foreign: bool,
 }
 
 /// If two inputs differ, the results have the form that comes first.
@@ -132,7 +129,7 @@ pub(super) fn lookup_keys(
         let of_table = pipelines.key_of(topic, 0);
         let (table, writer) = match before.filter(|_| pipelines.writers(topic).is_empty()) {
             Some(before) => (before.table.clone(), before.writer.clone()),
-            None => (names(of_table.clone()), of_table.as_ref().map(KeyColumns::writer).unwrap_or_default()),
+            None => (names(of_table.clone()), of_table.as_ref().and_then(KeyColumns::writer)),
         };
         let record = pipelines.key_behind(&Writer { part: part.clone(), spec, facts }, at, 0);
         // No array found an object in release 0.4, so only the order against another array can be meant.
@@ -209,13 +206,13 @@ impl JoinKey {
 
     /// True if a field is compared with a key of one column whose writer is another one than it was planned with.
     pub(super) fn has_other_writer(&self, planned: Option<&Self>) -> bool {
-        let planned_writer = |topic| Some(planned?.topics.get(topic)?.writer());
+        let planned_writer = |topic| planned?.topics.get(topic)?.writer();
         let has_field = self.common.is_none() || self.topics.values().any(KeyColumns::is_one_field);
         has_field
             && self
                 .topics
                 .iter()
-                .any(|(topic, own)| own.writer() != planned_writer(topic).unwrap_or_default())
+                .any(|(topic, own)| own.writer().is_some_and(|own| Some(own) != planned_writer(topic)))
     }
 
     /// True if a shuffle that was planned with another key, or with none, could pair the wrong rows.
@@ -236,21 +233,14 @@ impl JoinKey {
 
 impl KeyColumns {
     fn new(names: Vec<String>, form: Form) -> Option<Self> {
-        (!names.is_empty()).then_some(Self {
-            names,
-            form,
-            lacks_quotes: false,
-            has_scalars: false,
-            has_foreign: false,
-        })
+        (!names.is_empty()).then_some(Self { names, form, lacks_quotes: false, has_scalars: false })
     }
 
-    fn writer(&self) -> KeyWriter {
+    fn writer(&self) -> Option<KeyWriter> {
         match (&self.names[..], self.form) {
-            _ if self.has_foreign => KeyWriter::Producer,
-            ([field], Form::Array) if self.has_scalars => KeyWriter::Totals(field.clone()),
-            ([_], Form::Array | Form::Object) => KeyWriter::Stage,
-            _ => KeyWriter::Producer,
+            ([field], Form::Array) if self.has_scalars => Some(KeyWriter::Totals(field.clone())),
+            ([field], Form::Array | Form::Object) => Some(KeyWriter::Stage(field.clone())),
+            _ => None,
         }
     }
 
@@ -356,13 +346,19 @@ impl<'a> Pipelines<'a> {
         if steps == STEPS_MAX {
             return None;
         }
+        let of_input = |input: &String| self.key_of(input, steps + 1);
         if let Some(planned) = facts.queries.get(&part.name) {
+            // A query that only filters and maps a topic keeps its keys, unless it selects unique columns.
+            if let ([(input, _)], [], 0) =
+                (&part.from[..], &planned.query.columns.key[..], planned.query.state_id)
+            {
+                return of_input(input);
+            }
             // A list of fields follows the order of SELECT, and the key that of the query's input.
             let (mut names, columns) = (planned.query.columns.key.clone(), &planned.query.columns.columns);
             names.sort_by_key(|name| columns.iter().position(|column| column.name == *name));
             return KeyColumns::new(names, Form::Object);
         }
-        let of_input = |input: &String| self.key_of(input, steps + 1);
         let mut plugins = part.plugins.iter().zip(facts.descriptions.get(&part.name)?).take(plugins).rev();
         let Some((used, plugin)) = plugins.find(|(_, plugin)| joins_by_time(plugin) || !keeps_keys(plugin))
         else {
@@ -389,9 +385,7 @@ impl<'a> Pipelines<'a> {
                 Some(KeyColumns { has_scalars: true, ..key })
             }
             Groups::Tables { everywhere: None } => {
-                let JoinKey { common, topics, knows_all } = JoinKey::of(part, spec, facts, of_input)?;
-                let has_foreign = !knows_all || topics.values().any(|key| key.has_foreign);
-                Some(KeyColumns { has_foreign, ..common? }.shuffled_in(spec))
+                Some(JoinKey::of(part, spec, facts, of_input)?.common?.shuffled_in(spec))
             }
             Groups::Tables { everywhere: Some(referenced) } => {
                 of_input(&part.from.iter().find(|(input, _)| input != referenced)?.0)

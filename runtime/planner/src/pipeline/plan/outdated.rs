@@ -103,7 +103,8 @@ fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> Vec<Strin
     lookups.retain(|part, now| {
         let is_known = !now.record.is_empty() && !now.table.is_empty();
         let planned = plan.facts.lookup_keys.get(part).cloned().unwrap_or_default();
-        (is_known && places(now) != places(&planned)) || (checks_writer && now.writer != planned.writer)
+        (is_known && places(now) != places(&planned))
+            || (checks_writer && now.writer.is_some() && now.writer != planned.writer)
     });
     keys.into_keys().chain(lookups.into_keys()).collect()
 }

@@ -1,0 +1,83 @@
+//! Reads from a row what its key means. A key like `1.10` or `null` has no type, but the field that a stage has made it of has.
+//!
+//! The plan names that field. Only the row itself counts as evidence, because producers may write to the same table.
+
+use serde_json::Value;
+
+use crate::{FieldPath, twins};
+
+/// The value that a row shows for its key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum KeyField {
+    Null,
+    Text(String),
+    /// A number or a boolean, which may have any spelling.
+    Other,
+    /// The field is missing, or the key can't be made of it.
+    Unknown,
+}
+
+impl KeyField {
+    /// Looks for the field in the row, and in the sides of a join. Totals write a path like `a.b` as one name.
+    #[must_use]
+    pub fn of(key: &[u8], row: &[u8], field: &str) -> Self {
+        let paths = [FieldPath::direct(vec![field.to_owned()]), FieldPath::new(field)];
+        let read = |object: &[u8]| {
+            let found = paths.iter().flatten().filter_map(|path| path.direct_field(object));
+            found.map(|json| Self::of_json(key, json)).find(|found| *found != Self::Unknown)
+        };
+        let in_sides = || {
+            let Ok(Value::Object(sides)) = serde_json::from_slice(row) else { return None };
+            sides.values().find_map(|side| read(side.to_string().as_bytes()))
+        };
+        read(row).or_else(in_sides).unwrap_or(Self::Unknown)
+    }
+
+    fn of_json(key: &[u8], json: &str) -> Self {
+        match serde_json::from_str(json) {
+            Ok(Value::Null) if key == b"null" => Self::Null,
+            Ok(Value::String(text)) if has_text(key, &text) => Self::Text(text),
+            Ok(Value::Number(_) | Value::Bool(_)) if !twins::is_shared(key) => Self::Other,
+            _ => Self::Unknown,
+        }
+    }
+}
+
+/// True if a key is this text, or is JSON with it, like `"1.10"`, `["1.10"]` and `{"k":"1.10"}`.
+fn has_text(key: &[u8], text: &str) -> bool {
+    let quoted = Value::from(text).to_string();
+    key == text.as_bytes() || key.windows(quoted.len()).any(|part| part == quoted.as_bytes())
+}
+
+/// Says why a stage stops at a row whose field is [unknown](KeyField::Unknown).
+#[must_use]
+pub fn doubt_about(key: &[u8]) -> String {
+    format!(
+        "the key {} of the table may stand for a text or for another value, and its row does not show which: keep the \
+         field of which that key is made in the rows",
+        String::from_utf8_lossy(key)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_field_that_spells_the_key_counts() {
+        let text = |text: &str| KeyField::Text(text.to_owned());
+        for (key, row, field, expected) in [
+            ("1.10", r#"{"k":"1.10"}"#, "k", text("1.10")),
+            ("1.10", r#"{"k":1.1}"#, "k", KeyField::Other),
+            ("1.10", r#"{"k":"v1.10"}"#, "k", KeyField::Unknown),
+            (r#"{"k":"7.0"}"#, r#"{"k":"7.0"}"#, "k", text("7.0")),
+            ("null", r#"{"a.k":null}"#, "a.k", KeyField::Null),
+            ("null", r#"{"a":{"k":"null"}}"#, "a.k", text("null")),
+            ("null", r#"{"left":null,"right":{"k":"null"}}"#, "k", text("null")),
+            ("null", r#"{"k":0}"#, "k", KeyField::Unknown),
+            ("null", "no JSON", "k", KeyField::Unknown),
+        ] {
+            assert_eq!(KeyField::of(key.as_bytes(), row.as_bytes(), field), expected, "{key} {row}");
+        }
+    }
+}
