@@ -20,6 +20,7 @@ use millstream_wire::produce_response::{
     TopicProduceResponse,
 };
 use millstream_wire::{ErrorCode, STORED_AS_SENT};
+use tokio::sync::OnceCell;
 use tokio::sync::oneshot::error::RecvError;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
@@ -31,9 +32,9 @@ use crate::api::{Needs, Outcome, RequestContext, RequestError};
 use crate::broker::Broker;
 use crate::config::HostPort;
 use crate::hooks::{Appending, IngestBinding, IngestError, Sender};
-use crate::ids::{Offset, TopicId};
+use crate::ids::{Offset, PartitionIndex, TopicId};
 use crate::log::batch::ProducerBatch;
-use crate::metadata::BrokerImage;
+use crate::metadata::{BrokerImage, MetadataImage, Unconfirmed};
 use crate::partition::{
     Acks, AppendError, Appended, Inadmissible, InvalidBatch, LocalTopic, Partition, RecordRefusal,
     Unacknowledged,
@@ -63,6 +64,8 @@ pub(in crate::api) struct Pending {
     acks: i16,
     timeout: Duration,
     confirm: Confirm,
+    /// The metadata at the arrival of the request.
+    image: Arc<MetadataImage>,
     topics: Vec<PendingTopic>,
 }
 
@@ -210,7 +213,7 @@ pub(in crate::api) fn start(
     }
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let confirm = if names_transaction { context.peer.in_transactions } else { Confirm::Committed };
-    Ok(Pending { acks, timeout, confirm, topics })
+    Ok(Pending { acks, timeout, confirm, image: broker.metadata.image(), topics })
 }
 
 /// Returns true while a record could bypass the ingest of a restored topic.
@@ -293,11 +296,17 @@ pub(in crate::api) async fn finish(context: &RequestContext, pending: Pending) -
     }
     let deadlines = Deadlines::new(pending.timeout);
     let is_confirmed = || broker.write_order.confirms(pending.confirm);
+    let current = OnceCell::new();
     let mut decided = Vec::with_capacity(pending.topics.len());
     for PendingTopic { name, topic_id, partitions, reports_unchanged } in pending.topics {
         let mut acknowledged = Vec::with_capacity(partitions.len());
         for (index, begun) in partitions {
             let mut answer = acknowledge(context, index, begun, deadlines, is_confirmed).await;
+            if answer.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
+                && !still_leads(broker, &pending.image, (&name, topic_id, index), &current).await
+            {
+                answer = Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into());
+            }
             if reports_unchanged
                 && let Ok(answer) = &mut answer
                 && answer.log_append_time_ms < 0
@@ -333,6 +342,24 @@ pub(in crate::api) async fn finish(context: &RequestContext, pending: Pending) -
     };
     let node_endpoints = hints.endpoints(context).map(endpoint).collect();
     context.answer(&ProduceResponse { responses, node_endpoints, ..Default::default() })
+}
+
+/// Before a leader reports a gap in a producer's sequence, the controller must confirm that it still leads. After it was
+/// suspended or cut off, its successor may have the missing batches, and the producer would fail or send records twice.
+/// `current` keeps the controller's answer for the other partitions.
+async fn still_leads(
+    broker: &Broker,
+    before: &MetadataImage,
+    (name, topic_id, index): (&str, Uuid, i32),
+    current: &OnceCell<Result<Arc<MetadataImage>, Unconfirmed>>,
+) -> bool {
+    let name = before.topic_by_id(TopicId(topic_id)).map_or(name, |topic| topic.name.as_str());
+    let own =
+        before.leadership(name, PartitionIndex(index)).filter(|(leader, _)| *leader == broker.config.id());
+    match current.get_or_init(|| Box::pin(broker.metadata.current_image())).await {
+        Ok(current) => own.is_some() && current.leadership(name, PartitionIndex(index)) == own,
+        Err(unconfirmed) => *unconfirmed == Unconfirmed::OlderController,
+    }
 }
 
 fn log_start(broker: &Broker, name: &str, topic_id: Uuid, index: i32) -> Option<Offset> {
