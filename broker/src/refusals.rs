@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{Instant, Interval};
+use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 /// Pause after an accept error such as "too many open files", which would otherwise spin.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Time between two calls of [`Refusals::report`].
-pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Shortest time between two lines of one address and reason.
 const LINE_INTERVAL: Duration = Duration::from_secs(60);
 /// Most pairs of address and reason with a count of their own. Further ones are counted together.
@@ -126,6 +126,13 @@ struct Line {
     address: Option<IpAddr>,
     count: u64,
     text: String,
+}
+
+/// Returns the ticks for [`Refusals::accept`]. Those that a suspended process has missed would hold up its listeners.
+pub(crate) fn report_ticks() -> Interval {
+    let mut ticks = tokio::time::interval(REPORT_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
 }
 
 impl Refusals {

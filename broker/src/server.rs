@@ -14,7 +14,7 @@ use crate::api::Peer;
 use crate::broker::Broker;
 use crate::config::{BrokerConfig, Listener, SecurityProtocol};
 use crate::connection::{self, FrameLimits};
-use crate::refusals::{REPORT_INTERVAL, Refusal, Refusals};
+use crate::refusals::{Refusal, Refusals, report_ticks};
 use crate::security::{Accepted, ListenerSecurity, Unsecured};
 
 /// Longest wait at a stop for requests that were read before it.
@@ -42,7 +42,7 @@ pub(crate) async fn run(
         Listener::PLAINTEXT => "the Kafka listener".to_owned(),
         name => format!("the Kafka listener {name}"),
     }));
-    let mut reports = tokio::time::interval(REPORT_INTERVAL);
+    let mut reports = report_ticks();
     while let Some((stream, address)) = refusals.accept(&listener, &mut reports, &shutdown).await {
         let places = match limits.enter(address.ip(), security.protocol != SecurityProtocol::Plaintext) {
             Ok(places) => places,

@@ -12,7 +12,7 @@ use super::message::MessageError;
 use super::serve::{Service, refuse, serve};
 use super::transport::{Accept, Incoming, prepare};
 use crate::address_counts::{AddressCounts, Counted};
-use crate::refusals::{REPORT_INTERVAL, Refusal, Refusals};
+use crate::refusals::{Refusal, Refusals, report_ticks};
 
 /// Most connections at a time: some for each broker, and for each client of a stage that uses another broker.
 const CONNECTIONS_MAX: usize = 16 * 1024;
@@ -37,7 +37,7 @@ pub(crate) async fn listen(
     let handshakes = Arc::new(AddressCounts::default());
     let connections = TaskTracker::new();
     let refusals = Arc::new(Refusals::new("the inter-broker listener"));
-    let mut reports = tokio::time::interval(REPORT_INTERVAL);
+    let mut reports = report_ticks();
     while let Some((stream, address)) = refusals.accept(&listener, &mut reports, &stop).await {
         let Ok(place) = Arc::clone(&places).try_acquire_owned() else {
             let limit = format!("{CONNECTIONS_MAX} are open");
