@@ -2,7 +2,7 @@
 
 use super::topics::stored_topic;
 use crate::broker::Broker;
-use crate::ids::{BrokerId, PartitionIndex, TopicId, TopicName};
+use crate::ids::{BrokerId, PartitionIndex, TopicId, TopicIdPartition, TopicName};
 use crate::metadata::{self, Command, Election, MetadataImage, ProposeError, Rejection};
 
 /// A partition as clients name it: its topic and its index.
@@ -28,6 +28,8 @@ pub enum AdminError {
          are lost, `millstream cluster status` says what to do"
     )]
     EligibleNotAvailable,
+    #[error("broker {0} does not answer, and may have the most records: try again, or stop that broker")]
+    SilentReplica(BrokerId),
     #[error("invalid replicas: {0}")]
     InvalidReplicas(String),
     #[error("the partition is not being reassigned: there is nothing to cancel")]
@@ -54,6 +56,9 @@ impl From<Rejection> for AdminError {
             Rejection::ElectionNotNeeded => Self::NoElectionNeeded,
             Rejection::PreferredLeaderNotAvailable => Self::PreferredNotAvailable,
             Rejection::NoReplicaAlive => Self::EligibleNotAvailable,
+            rejection @ Rejection::StalePartitionEpoch { .. } => {
+                Self::ControllerUnavailable(rejection.to_string())
+            }
             Rejection::NoReassignment => Self::NoReassignment,
             Rejection::UnknownMember(_) => Self::UnknownBroker,
             Rejection::BrokerAlive(_) => Self::BrokerIsAlive,
@@ -84,9 +89,16 @@ impl Broker {
         let image = self.metadata.image();
         let election = if unclean { Election::Unclean } else { Election::Preferred };
         let partitions = partitions.unwrap_or_else(|| election_candidates(&image, election));
-        let command = |named: &Named| {
-            let (topic_id, partition) = find(&image, named)?;
-            Ok(Command::ElectLeader { topic_id, partition, election })
+        let id_of =
+            |named| find(&image, named).map(|(topic_id, partition)| TopicIdPartition { topic_id, partition });
+        let compared = partitions.iter().filter(|_| unclean).filter_map(|named| id_of(named).ok());
+        let ends = self.log_ends(&image, compared.collect()).await;
+        let command = |named| match (id_of(named)?, &ends) {
+            (TopicIdPartition { topic_id, partition }, _) if !unclean => {
+                Ok(Command::ElectLeader { topic_id, partition, election })
+            }
+            (id, Ok(ends)) => Ok(ends.election(&image, id)),
+            (_, Err(broker)) => Err(AdminError::SilentReplica(*broker)),
         };
         let results = self.decide(partitions.iter().map(command).collect()).await;
         partitions.into_iter().zip(results).collect()
@@ -112,7 +124,7 @@ impl Broker {
     ) -> Vec<((TopicName, PartitionIndex), UnderWay)> {
         let image = self.metadata.image();
         let under_way = |(key, reassignment): (_, &metadata::Reassignment)| {
-            let key: &crate::ids::TopicIdPartition = key;
+            let key: &TopicIdPartition = key;
             let topic = image.topic_by_id(key.topic_id)?;
             let named = |(name, index): &Named| name == topic.name.as_str() && *index == key.partition.0;
             if partitions.as_ref().is_some_and(|wanted| !wanted.iter().any(named)) {

@@ -146,7 +146,9 @@ pub(super) fn of_admin(error: &AdminError) -> ErrorCode {
         AdminError::UnknownPartition => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         AdminError::NoElectionNeeded => ErrorCode::ELECTION_NOT_NEEDED,
         AdminError::PreferredNotAvailable => ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,
-        AdminError::EligibleNotAvailable => ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE,
+        AdminError::EligibleNotAvailable | AdminError::SilentReplica(_) => {
+            ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE
+        }
         AdminError::InvalidReplicas(_) | AdminError::LastInSync(_) | AdminError::HasReplicas { .. } => {
             ErrorCode::INVALID_REPLICA_ASSIGNMENT
         }

@@ -55,6 +55,8 @@ pub(crate) enum PeerApiKey {
     BackupStep = 10_024,
     /// Tells a member that a voter waits for its disk.
     Syncing = 10_025,
+    /// Asks where the logs of replicas end, for an unclean election.
+    AskLogEnds = 10_026,
 }
 
 /// The kinds of encoded values: on disk, in requests between brokers, and in their responses. A kind without a comment
@@ -155,4 +157,7 @@ pub(crate) enum Kind {
     Syncing = 58,
     /// The response to `Syncing`.
     SyncingNoted = 59,
+    AskLogEnds = 60,
+    /// The response to `AskLogEnds`.
+    LogEndsAnswer = 61,
 }

@@ -18,7 +18,7 @@ use super::files::{AskFile, KeepFile};
 use super::listeners::CERTIFICATES_INTERVAL;
 use super::queries::{BrokersWithoutQueries, Query};
 use super::seeds::{self, AskSeed, Seeds};
-use crate::admin::OwnProblems;
+use crate::admin::{AskLogEnds, OwnProblems};
 use crate::api::{HttpCaller, Peer};
 use crate::backup::{self, BackupStep};
 use crate::blocking::blocking;
@@ -182,6 +182,7 @@ impl Service for PeerService {
             AskUnwritable::API_KEY => {
                 written(&UnwritableAnswer(self.broker()?.unwritable_log_dirs())).map(Answer::Value)
             }
+            AskLogEnds::API_KEY => written(&self.broker()?.own_log_ends(&read(body)?)).map(Answer::Value),
             Replicate::API_KEY => {
                 let broker = self.broker()?;
                 if !broker.write_order.admit_follower().await {
