@@ -3,28 +3,72 @@
 pub(crate) mod backups;
 mod records;
 mod results;
+pub(crate) mod signs;
 
 use std::collections::BTreeMap;
+use std::thread::sleep;
+use std::time::Duration;
 
 use millstream_api::status::Status;
 use millstream_wire::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use millstream_wire::metadata_response::MetadataResponsePartition;
+use simulated_machines::{count, now};
 
 use crate::admin;
-use crate::cluster::Cluster;
+use crate::clients::{GROUP, PAYER};
+use crate::cluster::{Broker, Cluster};
 use crate::history::{EVENTS, PAYMENTS, ROWS};
 use crate::kafka::{Client, Failure, Record, Target, check};
-use crate::story::{World, eventually, until_ready};
+use crate::story::{PATIENCE, World, eventually, until_ready};
 
 /// The committed records of each partition of a topic, by their offsets.
 type Log = Vec<BTreeMap<i64, Record>>;
 /// The topics that the clients write.
 type Inputs = BTreeMap<&'static str, Log>;
 
+/// Before the last broker that is down comes back, each partition and each group that has a leader must be served. Its return
+/// would change the metadata, and so hide a change that another broker has missed.
+pub(crate) fn while_one_is_down(world: &World) {
+    let brokers = &world.cluster.brokers;
+    let down = brokers.iter().find(|broker| !broker.has_process());
+    let Some(down) = down.filter(|_| brokers.len() >= 3 && world.settings.victim.is_none()) else { return };
+    let (mut client, deadline) = (Client::new(&world.cluster), now() + PATIENCE);
+    let others = Vec::from_iter(brokers.iter().filter(|broker| broker.id != down.id));
+    while let Err(why) = are_served(world, &mut client, &others) {
+        assert!(now() < deadline, "broker {} is down, and the others don't serve: {why}", down.id);
+        for broker in &others {
+            broker.reap();
+            broker.start();
+        }
+        sleep(Duration::from_millis(500));
+    }
+    count("check: served while a broker is down");
+}
+
+fn are_served(world: &World, client: &mut Client<'_>, brokers: &[&Broker]) -> Result<(), String> {
+    if let Some(broker) = brokers.iter().find(|broker| !broker.is_ready()) {
+        return Err(format!("broker {} is not ready", broker.id));
+    }
+    let topics = client.topics(Target::Broker(brokers[0].id)).map_err(describe)?;
+    for of in topics.get(EVENTS).into_iter().flatten().filter(|of| of.leader_id >= 0) {
+        let fetched = client.fetch(Target::Broker(of.leader_id), (EVENTS, of.partition_index), 0, 0);
+        fetched.map_err(|why| format!("{why:?} from {of:?}"))?;
+    }
+    let offsets = topics.get("__consumer_offsets").filter(|all| all.iter().all(|of| of.leader_id >= 0));
+    let has_enough = |all: &&Vec<MetadataResponsePartition>| all.iter().all(|of| of.isr_nodes.len() >= 2);
+    for group in [GROUP, PAYER].into_iter().filter(|_| offsets.filter(has_enough).is_some()) {
+        // Nobody commits in this partition, so no transaction holds the answer up.
+        let unused = (ROWS, world.settings.partitions - 1);
+        client.committed(group, unused).map_err(|why| format!("{why:?} from the coordinator of {group}"))?;
+    }
+    Ok(())
+}
+
 pub(crate) fn after_round(world: &World) {
     let cluster = &world.cluster;
     let mut client = Client::new(cluster);
     until_ready(cluster);
-    eventually(cluster, "the cluster does not heal", || is_healed(cluster, &mut client));
+    eventually(cluster, "the cluster does not heal", || is_healed(world));
     let inputs = read_inputs(cluster, &mut client);
     records::check_history(&world.history.lock(), &inputs);
     records::check_offset_of_transactions(world, &mut client, &inputs);
@@ -48,7 +92,8 @@ fn describe(failure: Failure) -> String {
 }
 
 /// In the metadata of each broker, each partition must have a leader and all its replicas in sync.
-fn is_healed(cluster: &Cluster, client: &mut Client<'_>) -> Result<(), String> {
+pub(crate) fn is_healed(world: &World) -> Result<(), String> {
+    let (cluster, client) = (&world.cluster, &mut Client::new(&world.cluster));
     for broker in &cluster.brokers {
         for (topic, partitions) in client.topics(Target::Broker(broker.id)).map_err(describe)? {
             if let Some(of) =

@@ -15,6 +15,7 @@ use serde_json::json;
 use crate::history::{EVENTS, PAYMENTS, ROWS};
 use crate::story::World;
 
+pub(crate) use self::members::GROUP;
 pub(crate) use self::transactions::{PAYER, PAYER_OFFSET};
 
 /// The values of the field `g`, by which totals are grouped.

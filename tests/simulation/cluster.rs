@@ -1,7 +1,7 @@
 //! The nodes. Each is the product's `Node`, started as `millstream up` does it, on a machine of its own.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -31,6 +31,7 @@ pub(crate) struct Broker {
     pub(crate) machine: Machine,
     flags: Vec<(&'static str, String)>,
     process: Mutex<Option<Arc<Process>>>,
+    starts: AtomicU64,
 }
 
 #[derive(Default)]
@@ -77,6 +78,7 @@ impl Cluster {
                 machine,
                 flags: common.iter().cloned().chain(own).collect(),
                 process: Mutex::default(),
+                starts: AtomicU64::new(0),
             }
         };
         let cluster = Self { brokers: (1..).zip(machines).map(broker).collect() };
@@ -107,6 +109,7 @@ impl Broker {
         if self.process().is_some() {
             return;
         }
+        self.starts.fetch_add(1, Ordering::Relaxed);
         let process = Arc::new(Process::default());
         *self.process.lock() = Some(Arc::clone(&process));
         let flags = Vec::from_iter(self.flags.iter().map(|(key, value)| (*key, &**value)));
@@ -123,6 +126,11 @@ impl Broker {
     pub(crate) fn is_ready(&self) -> bool {
         self.process()
             .is_some_and(|of| of.is_ready.load(Ordering::Relaxed) && !of.must_stop.load(Ordering::Relaxed))
+    }
+
+    /// Returns a number that changes with each start, while the node is ready.
+    pub(crate) fn ready_process(&self) -> Option<u64> {
+        self.is_ready().then(|| self.starts.load(Ordering::Relaxed))
     }
 
     pub(crate) fn has_process(&self) -> bool {

@@ -9,14 +9,16 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use simulated_machines::{DiskFaults, Link, Machine, count, now};
 
+use crate::checks;
 use crate::cluster::Broker;
-use crate::settings::{about, one_of, random};
+use crate::settings::{Weather, about, one_of, random};
 use crate::story::World;
 
 /// The mean durations of a fault, from less than a heartbeat to more than each timeout of the brokers.
 const DURATIONS_MS: [u64; 6] = [100, 1000, 2500, 5000, 12_000, 30_000];
 /// How often the faults look for nodes that have exited, to start them again as systemd would.
 const STEP: Duration = Duration::from_millis(200);
+const LOG_DIRS: [&str; 3] = ["/data/node/log/", "/data/one/", "/data/two/"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -38,9 +40,15 @@ pub(crate) enum Fault {
     FailedSync,
     WrongClock,
     FailingServices,
+    /// A byte of a segment or of a stage's local state changes.
+    DamagedFile,
+    /// A broker loses its log dirs, and keeps its metadata.
+    LostLogs,
+    LostDisk,
 }
 
 impl Fault {
+    pub(crate) const OF_VICTIM: [Self; 3] = [Self::DamagedFile, Self::LostLogs, Self::LostDisk];
     pub(crate) const ALL: [Self; 15] = [
         Self::Kill,
         Self::Stop,
@@ -76,7 +84,10 @@ pub(crate) fn run(world: &World) {
     let mut faults = Faults { world, random: random(), ends: Vec::new(), down_until: BTreeMap::new() };
     let (end, mut next) = (now() + world.settings.round_time, now());
     while now() < end {
+        let is_whole =
+            || world.cluster.brokers.iter().all(Broker::is_ready) && checks::is_healed(world).is_ok();
         if now() >= next
+            && (world.settings.weather != Weather::Mild || is_whole())
             && let Some(fault) = world.settings.faults.choose(&mut faults.random)
         {
             faults.begin(*fault);
@@ -107,8 +118,13 @@ impl<'a> Faults<'a> {
     fn begin(&mut self, fault: Fault) {
         let Self { world, random, .. } = self;
         let (world, mean) = (*world, Duration::from_millis(one_of(random, &DURATIONS_MS)));
-        let (broker, end) =
-            (world.cluster.brokers.choose(random).expect("there is one"), now() + about(random, mean));
+        let victim = world
+            .settings
+            .victim
+            .and_then(|id| world.cluster.broker(id))
+            .filter(|_| Fault::OF_VICTIM.contains(&fault));
+        let broker = victim.or(world.cluster.brokers.choose(random)).expect("there is one");
+        let end = now() + about(random, mean);
         let name = format!("{fault:?} at broker {} ({})", broker.id, broker.machine.address());
         tracing::info!("{name} begins");
         count(&format!("fault: {fault:?}"));
@@ -117,6 +133,9 @@ impl<'a> Faults<'a> {
             Fault::Kill => return self.take_down(broker, Broker::kill, end),
             Fault::Stop => return self.take_down(broker, Broker::ask_to_stop, end),
             Fault::PowerCut => return self.take_down(broker, Broker::cut_power, end),
+            Fault::DamagedFile => return self.take_down(broker, damage_file, now()),
+            Fault::LostLogs => return self.take_down(broker, lose_logs, end),
+            Fault::LostDisk => return self.take_down(broker, lose_disk, end),
             Fault::PowerCutOfAll => {
                 for broker in &world.cluster.brokers {
                     let end = now() + about(&mut self.random, mean);
@@ -186,7 +205,8 @@ impl<'a> Faults<'a> {
             Vec::from_iter(links.iter().map(|of| (of.0.address(), of.1.address())))
         );
         links.iter().for_each(|(from, to)| from.set_link(*to, link));
-        Box::new(move || links.iter().for_each(|(from, to)| from.set_link(*to, Link::default())))
+        let world = *world;
+        Box::new(move || links.iter().for_each(|(from, to)| world.mend_link(*from, *to)))
     }
 
     fn change_disk(&mut self, fault: Fault, broker: &'a Broker) -> Mend<'a> {
@@ -210,4 +230,19 @@ impl<'a> Faults<'a> {
             }
         })
     }
+}
+
+fn damage_file(broker: &Broker) {
+    let path = broker.machine.damage_file(|path| path.ends_with(".redb") && !path.ends_with("meta.redb"));
+    tracing::info!(path, "a file is damaged");
+}
+
+fn lose_logs(broker: &Broker) {
+    broker.cut_power();
+    LOG_DIRS.iter().for_each(|dir| broker.machine.remove_files(dir));
+}
+
+fn lose_disk(broker: &Broker) {
+    broker.cut_power();
+    broker.machine.remove_files("/data/");
 }

@@ -1,10 +1,8 @@
 //! The log of all machines, with simulated times. Each kind of line is also a counter, which shows the paths that a seed has reached.
 
-use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Mutex;
 
-use simulated_machines::{Machine, count, now, outside};
+use simulated_machines::{Machine, count, now};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
@@ -19,8 +17,7 @@ const NAME_CHARACTERS_MAX: usize = 100;
 pub(crate) fn start(filter: &str) {
     let lines =
         tracing_subscriber::fmt::layer().with_ansi(false).with_timer(Place).with_writer(std::io::stderr);
-    let subscriber =
-        tracing_subscriber::registry().with(EnvFilter::new(filter)).with(Counter::default()).with(lines);
+    let subscriber = tracing_subscriber::registry().with(EnvFilter::new(filter)).with(Counter).with(lines);
     tracing::subscriber::set_global_default(subscriber).expect("a process runs one seed");
 }
 
@@ -33,44 +30,45 @@ impl FormatTime for Place {
     }
 }
 
-/// The name of each line's counter, by its file and line.
-#[derive(Default)]
-struct Counter(Mutex<BTreeMap<&'static str, String>>);
+struct Counter;
 
 impl<S: Subscriber> Layer<S> for Counter {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let line = event.metadata();
-        if *line.level() > Level::INFO
-            || line.target().starts_with("simulation")
-            || Machine::current().is_none()
+        if *line.level() <= Level::INFO
+            && !line.target().starts_with("simulation")
+            && Machine::current().is_some()
         {
-            return;
+            let mut name = Name::default();
+            event.record(&mut name);
+            count(&format!("log: {}{}", name.start, name.code));
         }
-        let name = outside(|| {
-            let mut names = self.0.lock().expect("a panic ends the process");
-            names.entry(line.name()).or_insert_with(|| name_of(event)).clone()
-        });
-        count(&name);
     }
 }
 
-/// Returns the message up to its first part that may vary.
-fn name_of(event: &Event<'_>) -> String {
-    let mut message = Message(String::new());
-    event.record(&mut message);
-    let constant = message.0.chars().take_while(|of| !of.is_ascii_digit() && !":\"/".contains(*of));
-    let constant = String::from_iter(constant.take(NAME_CHARACTERS_MAX));
-    // The random id of a cluster follows these words.
-    let end = constant.find("joining cluster ").map_or(constant.len(), |at| at + "joining cluster".len());
-    format!("log: {}", constant[..end].trim_end())
+#[derive(Default)]
+struct Name {
+    /// The message up to its first part that may vary.
+    start: String,
+    /// Kafka's name of its error, like ` (NOT_COORDINATOR)`.
+    code: String,
 }
 
-struct Message(String);
-
-impl Visit for Message {
+impl Visit for Name {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         if field.name() == "message" {
-            self.0 = format!("{value:?}");
+            let message = format!("{value:?}");
+            // The random id of a cluster follows these words.
+            let message = if message.starts_with("joining cluster") { "joining cluster" } else { &message };
+            let start = message.chars().take_while(|of| !of.is_ascii_digit() && !":\"/".contains(*of));
+            self.start = String::from_iter(start.take(NAME_CHARACTERS_MAX)).trim_end().to_owned();
+        } else if field.name() == "error" {
+            let error = format!("{value:?}");
+            let is_code = |word: &&str| {
+                word.contains('_') && word.bytes().all(|of| of.is_ascii_uppercase() || of == b'_')
+            };
+            self.code =
+                error.split([' ', ':']).find(is_code).map(|code| format!(" ({code})")).unwrap_or_default();
         }
     }
 }

@@ -10,17 +10,19 @@ use millstream_wire::elect_leaders_request::ElectLeadersRequest;
 use rand::RngExt as _;
 use rand::seq::{IndexedRandom as _, IteratorRandom as _, SliceRandom as _};
 use serde_json::{Value, json};
-use simulated_machines::count;
+use simulated_machines::{count, now};
 
 use crate::admin;
 use crate::cluster::Broker;
 use crate::kafka::{Client, REQUEST_TIMEOUT_MS, Target, check};
 use crate::pipeline::{self, NAME};
-use crate::settings::about;
-use crate::story::World;
+use crate::settings::{Weather, about};
+use crate::story::{World, eventually};
 
 pub(crate) const BACKUP_URL: &str = "s3://bucket/backups";
-const INTERVAL: Duration = Duration::from_secs(4);
+const INTERVAL: Duration = Duration::from_secs(3);
+/// The time that a broker with a bad disk gets, before the operator gives up its replicas.
+const REPAIR_TIME: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Chore {
@@ -61,8 +63,22 @@ pub(crate) fn run(world: &World) {
 }
 
 fn perform(world: &World, client: &mut Client<'_>, chore: Chore, broker: &Broker) -> Option<()> {
-    let post =
-        |path: &str, body| admin::post(broker, &format!("/v1/pipelines/{NAME}/{path}"), &body).ok().map(drop);
+    let request = |path: &str, body: Value| {
+        let (process, answer) = (broker.ready_process(), admin::post(broker, path, &body));
+        if let Err(failure) = &answer {
+            let has_stayed_up = process.is_some() && process == broker.ready_process();
+            let is_excused =
+                world.settings.weather == Weather::Rough || !has_stayed_up || failure.starts_with('4');
+            assert!(
+                is_excused,
+                "a request to {path} has failed in {:?} weather: {failure}",
+                world.settings.weather
+            );
+        }
+        answer.ok()
+    };
+    let post = |path: &str, body| request(&format!("/v1/pipelines/{NAME}/{path}"), body).map(drop);
+    let version = client.random.random_range(1..1000);
     match chore {
         Chore::MoveReplicas => move_replicas(world, client),
         Chore::ElectLeaders => {
@@ -75,17 +91,15 @@ fn perform(world: &World, client: &mut Client<'_>, chore: Chore, broker: &Broker
         }
         Chore::Backup => {
             let acknowledged = world.history.lock().acknowledged.len();
-            let job =
-                admin::post(broker, "/v1/backups/jobs", &json!({"action": "create", "url": BACKUP_URL}))
-                    .ok()?;
+            let job = request("/v1/backups/jobs", json!({"action": "create", "url": BACKUP_URL}))?;
             world.history.lock().backup_jobs.insert(job["number"].as_u64()?, acknowledged);
             Some(())
         }
         _ if world.settings.stages.is_empty() => None,
-        Chore::Deploy => post(
-            "plugins/pass/deploy",
-            json!({"config": pipeline::filter(client.random.random_range(1..1000))}),
-        ),
+        Chore::Deploy if version % 2 == 0 => {
+            post("plugins/pass/deploy", json!({"config": pipeline::filter(version)}))
+        }
+        Chore::Deploy => post("plugins/post/deploy", json!({"config": pipeline::post(world, version)})),
         Chore::RollBack => post("plugins/pass/rollback", json!({})),
         Chore::Pause => {
             let paused = post("pause", Value::Null);
@@ -116,4 +130,28 @@ fn move_replicas(world: &World, client: &mut Client<'_>) -> Option<()> {
         check(answer.error_code).and_then(|()| check(answer.responses[0].partitions[0].error_code))
     });
     answer.ok()
+}
+
+/// If the last replica in sync has lost its log, its broker does not start. The manual then asks for an unclean election.
+pub(crate) fn replace_lost_leaders(world: &World) {
+    let (cluster, mut client) = (&world.cluster, Client::new(&world.cluster));
+    let Some(victim) = world.settings.victim.and_then(|id| cluster.broker(id)) else { return };
+    let mut since = now();
+    eventually(cluster, "the broker with the bad disk does not get ready", || {
+        if cluster.brokers.iter().any(|broker| broker.id != victim.id && !broker.is_ready()) {
+            since = now();
+        } else if victim.is_ready() {
+            return Ok(());
+        } else if now() > since + REPAIR_TIME {
+            tracing::info!("the operator asks for an unclean election");
+            count("operator: unclean election");
+            let request = ElectLeadersRequest {
+                election_type: 1,
+                topic_partitions: None,
+                timeout_ms: REQUEST_TIMEOUT_MS,
+            };
+            let _ = client.call(Target::Any, 2, &request, |answer| check(answer.error_code));
+        }
+        Err(format!("broker {}", victim.id))
+    });
 }

@@ -7,19 +7,22 @@ use std::sync::OnceLock;
 use millstream_runtime::engine::EngineConfig;
 use millstream_runtime::loader::PluginEngine;
 use serde_json::{Map, Value, json};
-use simulated_machines::{Content, Machine, outside};
+use simulated_machines::{Content, Link, Machine, outside};
 
+use crate::admin;
+use crate::clients::GROUPS;
 use crate::history::{EVENTS, PAYMENTS, ROWS};
-use crate::story::World;
+use crate::kafka::{Client, ProducerId, Record, Target, base_offset, batch_of, produce_request};
+use crate::story::{World, eventually};
 
 pub(crate) const NAME: &str = "shop";
 /// Each stage writes the topic `shop.NAME`.
-pub(crate) const PARTS: [&str; 7] = ["copy", "counts", "totals", "paid", "query", "lookup", "sink"];
-/// The table that `lookup` reads. It is written once, before the pipeline starts.
+pub(crate) const PARTS: [&str; 8] = ["copy", "counts", "totals", "paid", "query", "lookup", "join", "sink"];
+/// The table that `lookup` and `join` read. It is written once, before the pipeline starts.
 pub(crate) const NAMES: &str = "names";
 /// The cache of machine code on each simulated machine. A simulated node can't start the process that compiles.
 pub(crate) const COMPILED_DIR: &str = "/compiled";
-const PLUGINS: [&str; 7] = ["aggregate", "enrich", "filter", "http-sink", "regroup", "rekey", "sql"];
+const PLUGINS: [&str; 8] = ["aggregate", "enrich", "filter", "http-sink", "join", "regroup", "rekey", "sql"];
 
 /// The cache on the real machine, which the other tests share.
 fn real_cache() -> PathBuf {
@@ -79,12 +82,44 @@ fn stage(name: &str) -> Value {
             let config = json!({"table": "name", "by": "g"});
             json!({"from": EVENTS, "plugin": "builtin:enrich", "config": config, "tables": {"name": NAMES}})
         }
+        "join" => {
+            let config = json!({"topics": {"row": ROWS, "name": NAMES}, "by": {"row": "g"}});
+            json!({"from": [ROWS, NAMES], "plugin": "builtin:join", "config": config})
+        }
         other => unreachable!("{other} is not a stage"),
     }
 }
 
-/// Returns the request that applies the file.
-pub(crate) fn apply_request(world: &World) -> Value {
+/// Returns a configuration of the plugin `post`. A deploy of it starts the sink's plugin again.
+pub(crate) fn post(world: &World, version: i64) -> Value {
+    json!({"url": format!("{}/receiver?version={version}", world.services.url())})
+}
+
+/// Writes the table of names, and applies the pipeline.
+pub(crate) fn apply(world: &World, client: &mut Client<'_>) {
+    // Over a slow link, one fetch of the table takes seconds.
+    let padding = if world.settings.link == Link::default() { 0 } else { 900_000 };
+    let names =
+        (0..GROUPS).map(|group| (group, format!("name {group}"))).chain([(GROUPS, "x".repeat(padding))]);
+    let names = Vec::from_iter(
+        names.map(|(group, name)| Record { key: group.to_string(), value: Some(json!(name).to_string()) }),
+    );
+    let (partition, batch) = ((NAMES, 0), batch_of(&names, ProducerId { id: -1, epoch: -1 }, -1, false));
+    eventually(&world.cluster, "the names are not written", || {
+        let written = client.call(
+            Target::Leader(partition),
+            11,
+            &produce_request(partition, &batch, None),
+            base_offset,
+        );
+        written.map_err(|failure| format!("{failure:?}"))
+    });
+    let request = apply_request(world);
+    let apply = || admin::post(&world.cluster.brokers[0], "/v1/pipelines", &request);
+    eventually(&world.cluster, "the pipeline is not applied", apply);
+}
+
+fn apply_request(world: &World) -> Value {
     let settings = &world.settings;
     let (mut topics, mut stages) = (Map::new(), Map::new());
     topics.insert(EVENTS.to_owned(), json!({"columns": "g bigint, x bigint", "kind": "events"}));
@@ -93,6 +128,7 @@ pub(crate) fn apply_request(world: &World) -> Value {
         let config = json!({"cleanup.policy": policy, "retention.ms": -1});
         topics.insert(format!("{NAME}.{name}"), json!({"partitions": settings.partitions, "config": config}));
         let mut stage = stage(name);
+        stage["parallelism"] = settings.parallelism.into();
         stage["to"] = format!("{NAME}.{name}").into();
         stages.insert((*name).to_owned(), stage);
     }
@@ -102,7 +138,7 @@ pub(crate) fn apply_request(world: &World) -> Value {
     }
     if settings.stages.contains(&"sink") {
         let url = world.services.url();
-        let config = json!({"url": format!("{url}/receiver")});
+        let config = post(world, 0);
         file["plugins"]["post"] =
             json!({"file": "builtin:http-sink", "config": config, "grants": {"http": [url]}});
         file["sinks"] = json!({"sink": {"from": EVENTS, "plugin": "post"}});

@@ -6,13 +6,28 @@ use std::time::Duration;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
-use simulated_machines::Timing;
+use simulated_machines::{Link, Timing};
 
 use crate::faults::Fault;
 use crate::operator::Chore;
 
+/// How bad the faults are. The better the weather, the more the checks demand.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Weather {
+    /// There are none. So no client may get an error, and no replica may lag.
+    Calm,
+    /// One of at least three brokers is down at a time. So no request to another one may fail.
+    Mild,
+    Rough,
+}
+
 #[derive(Debug)]
 pub(crate) struct Settings {
+    pub(crate) weather: Weather,
+    /// Between two brokers, also after the faults.
+    pub(crate) link: Link,
+    /// The broker whose disk may be damaged or lost. Each acknowledged record then has a second copy.
+    pub(crate) victim: Option<i32>,
     pub(crate) timing: Timing,
     pub(crate) nodes: usize,
     pub(crate) cores: usize,
@@ -28,6 +43,9 @@ pub(crate) struct Settings {
     pub(crate) fault_interval: Duration,
     pub(crate) write_interval: Duration,
     pub(crate) padding_bytes_max: usize,
+    /// With many keys, no later record hides that the state has lost a change.
+    pub(crate) keys: usize,
+    pub(crate) parallelism: u32,
     pub(crate) chores: Vec<Chore>,
     pub(crate) has_transactions: bool,
     pub(crate) has_group: bool,
@@ -74,37 +92,75 @@ fn some_of<T: Copy>(random: &mut SmallRng, all: &[T]) -> Vec<T> {
 impl Settings {
     pub(crate) fn of(seed: u64) -> Self {
         let random = &mut SmallRng::seed_from_u64(!seed);
+        let mut settings = Self::rough(random);
+        let is_replicated = settings.replicas == 3;
+        match random.random_range(0..100) {
+            0..6 => settings.make_milder(Weather::Calm, &[]),
+            6..20 if is_replicated => settings.make_milder(Weather::Mild, &[Fault::Kill, Fault::Stop]),
+            20..35 if is_replicated => {
+                settings.victim = Some(random.random_range(1..=settings.nodes as i32));
+                settings.config.push(("min.insync.replicas", "2"));
+                settings.faults.extend(some_of(random, &Fault::OF_VICTIM));
+            }
+            35..45 if settings.padding_bytes_max < 1000 => {
+                settings.config.retain(|(key, _)| *key != "replica.lag.time.max.ms");
+                settings.link =
+                    Link { is_cut: false, delay_max: Duration::from_millis(40), bytes_per_second: 3e5 };
+            }
+            _ => {}
+        }
+        settings
+    }
+
+    fn rough(random: &mut SmallRng) -> Self {
         let ms = |random: &mut SmallRng, all: &[u64]| Duration::from_millis(one_of(random, all));
-        let nodes = one_of(random, &[1, 2, 3, 3, 3, 3, 3, 4, 4, 5]);
+        let nodes = one_of(random, &[1, 2, 3, 3, 3, 3, 3, 3, 4, 5]);
         let mut config =
             Vec::from_iter(some_of(random, &CONFIG).iter().map(|(key, all)| (*key, one_of(random, all))));
         config.push(("min.insync.replicas", one_of(random, &["1", "2"])));
         config.push(("offsets.topic.num.partitions", one_of(random, &["1", "3"])));
         config.push(("transaction.state.log.num.partitions", one_of(random, &["1", "3"])));
         let (stall_chance, stall_ms) = one_of(random, &[(0.0, 0), (0.01, 5), (0.002, 100), (0.0002, 2000)]);
+        // A short round ends while a fault has just happened, and nothing later hides its effects.
+        let (rounds, round_ms) =
+            one_of(random, &[(6, 2000), (4, 5000), (2, 15_000), (1, 30_000), (1, 50_000)]);
         Self {
+            weather: Weather::Rough,
+            link: Link::default(),
+            victim: None,
             timing: Timing {
                 switch_chance: one_of(random, &[0.01, 0.1, 0.5]),
                 stall_chance,
+                preemption_chance: stall_chance * one_of(random, &[0.0, 1.0, 3.0]),
                 stall_max: Duration::from_millis(stall_ms),
             },
             nodes,
             cores: one_of(random, &[1, 2, 4]),
-            replicas: nodes.min(one_of(random, &[1, 2, 3, 3, 3])),
+            replicas: nodes.min(one_of(random, &[1, 2, 3, 3, 3, 3])),
             partitions: one_of(random, &[1, 2, 4]),
             config,
             segment_ms: one_of(random, &[None, Some("2000"), Some("10000")]),
-            rounds: one_of(random, &[1, 1, 2]),
-            round_time: ms(random, &[15_000, 30_000, 60_000]),
+            rounds,
+            round_time: Duration::from_millis(round_ms),
             faults: some_of(random, &Fault::ALL),
-            fault_interval: ms(random, &[1000, 3000, 8000]),
-            write_interval: ms(random, &[100, 300, 1500]),
+            fault_interval: ms(random, &[700, 2000, 6000]),
+            write_interval: ms(random, &[100, 300, 1000, 5000]),
             padding_bytes_max: one_of(random, &[0, 200, 20_000]),
+            keys: one_of(random, &[20, 1000]),
+            parallelism: one_of(random, &[1, 1, 2]),
             chores: some_of(random, &Chore::ALL),
             has_transactions: random.random(),
             has_group: random.random(),
             has_tiering: random.random_bool(0.3),
             stages: if random.random() { some_of(random, &crate::pipeline::PARTS) } else { Vec::new() },
+        }
+    }
+
+    fn make_milder(&mut self, weather: Weather, faults: &[Fault]) {
+        (self.weather, self.faults) = (weather, faults.to_vec());
+        self.timing.stall_max = self.timing.stall_max.min(Duration::from_millis(5));
+        if weather == Weather::Calm {
+            self.chores.retain(|chore| ![Chore::MoveReplicas, Chore::ElectLeaders].contains(chore));
         }
     }
 

@@ -9,20 +9,18 @@ use millstream_wire::ErrorCode;
 use millstream_wire::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use parking_lot::Mutex;
 use rand::RngExt as _;
-use serde_json::json;
-use simulated_machines::{Machine, count, now, outside, pass_time, simulate};
+use simulated_machines::{Link, Machine, count, now, outside, pass_time, simulate};
 
 use crate::cluster::{Broker, Cluster};
 use crate::history::{EVENTS, History, PAYMENTS, ROWS};
-use crate::kafka::{Client, Failure, ProducerId, REQUEST_TIMEOUT_MS, Record, Target};
-use crate::kafka::{base_offset, batch_of, check, produce_request};
+use crate::kafka::{Client, Failure, REQUEST_TIMEOUT_MS, Target, check};
 use crate::runner::Report;
 use crate::services::Services;
-use crate::settings::{Settings, random};
-use crate::{admin, checks, clients, faults, log, operator, pipeline};
+use crate::settings::{Settings, Weather, random};
+use crate::{checks, clients, faults, log, operator, pipeline};
 
 /// The time that a cluster without faults gets for each step, such as electing its leaders.
-const PATIENCE: Duration = Duration::from_secs(150);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(150);
 const DAY: Duration = Duration::from_secs(86_400);
 /// More calls than these in a simulated second are a busy loop.
 const CALLS_PER_SECOND_MAX: u64 = 800_000;
@@ -92,30 +90,36 @@ fn tell(settings: Settings) {
         clock_ahead_ms: AtomicI64::new(0),
     });
     world.prepare();
+    let weeks_before = random().random_range(1..=world.settings.rounds + 1);
     for round in 0..world.settings.rounds {
-        if round > 0 {
+        if round == weeks_before && world.settings.weather == Weather::Rough {
             world.pass_weeks();
         }
-        world.has_load.store(true, Relaxed);
-        let mut threads = clients::start(&world, round);
-        let of_operator = Arc::clone(&world);
-        threads.push((
-            "the operator".to_owned(),
-            world.client_machines[0].spawn(move || operator::run(&of_operator)),
-        ));
-        faults::run(&world);
-        tracing::info!("the faults have ended");
-        world.has_load.store(false, Relaxed);
-        eventually(&world.cluster, "the clients don't finish", || {
-            threads
-                .iter()
-                .find(|(_, thread)| !thread.is_finished())
-                .map_or(Ok(()), |(name, _)| Err(name.clone()))
-        });
-        checks::after_round(&world);
+        run_round(&world, round);
     }
     stop(&world.cluster);
     checks::backups::restore(&world);
+}
+
+fn run_round(world: &Arc<World>, round: usize) {
+    let before = simulated_machines::history().counts;
+    world.has_load.store(true, Relaxed);
+    let mut threads = clients::start(world, round);
+    let of_operator = Arc::clone(world);
+    threads.push((
+        "the operator".to_owned(),
+        world.client_machines[0].spawn(move || operator::run(&of_operator)),
+    ));
+    faults::run(world);
+    tracing::info!("the faults have ended");
+    checks::while_one_is_down(world);
+    world.has_load.store(false, Relaxed);
+    operator::replace_lost_leaders(world);
+    eventually(&world.cluster, "the clients don't finish", || {
+        threads.iter().find(|(_, thread)| !thread.is_finished()).map_or(Ok(()), |(name, _)| Err(name.clone()))
+    });
+    checks::after_round(world);
+    checks::signs::check(world, &before);
 }
 
 /// Waits until a check passes, and returns its result. Meanwhile, it starts the nodes that are down.
@@ -180,7 +184,18 @@ impl World {
         brokers.chain(self.client_machines).chain([self.services.machine])
     }
 
+    pub(crate) fn mend_link(&self, from: Machine, to: Machine) {
+        let is_broker = |machine| self.cluster.brokers.iter().any(|broker| broker.machine == machine);
+        from.set_link(
+            to,
+            if is_broker(from) && is_broker(to) { self.settings.link } else { Link::default() },
+        );
+    }
+
     fn prepare(&self) {
+        self.machines().for_each(|from| {
+            self.machines().filter(|to| *to != from).for_each(|to| self.mend_link(from, to))
+        });
         until_ready(&self.cluster);
         let mut client = Client::new(&self.cluster);
         for topic in [EVENTS, ROWS, PAYMENTS, pipeline::NAMES] {
@@ -189,31 +204,10 @@ impl World {
                 created => created.map_err(|failure| format!("{topic}: {failure:?}")),
             });
         }
-        if self.settings.stages.is_empty() {
-            return;
+        if !self.settings.stages.is_empty() {
+            pipeline::apply(self, &mut client);
         }
-        let name = |group: i64| Record {
-            key: group.to_string(),
-            value: Some(json!(format!("name {group}")).to_string()),
-        };
-        let names = batch_of(
-            &Vec::from_iter((0..clients::GROUPS).map(name)),
-            ProducerId { id: -1, epoch: -1 },
-            -1,
-            false,
-        );
-        let (partition, request) = ((pipeline::NAMES, 0), pipeline::apply_request(self));
-        eventually(&self.cluster, "the names are not written", || {
-            let written = client.call(
-                Target::Leader(partition),
-                11,
-                &produce_request(partition, &names, None),
-                base_offset,
-            );
-            written.map_err(|failure| format!("{failure:?}"))
-        });
-        let apply = || admin::post(&self.cluster.brokers[0], "/v1/pipelines", &request);
-        eventually(&self.cluster, "the pipeline is not applied", apply);
+        eventually(&self.cluster, "the new cluster is not whole", || checks::is_healed(self));
     }
 
     fn create(&self, client: &mut Client<'_>, name: &'static str) -> Result<(), Failure> {

@@ -107,6 +107,7 @@ impl Machine {
     /// Ends all its threads where they are, like SIGKILL.
     pub fn kill(self) {
         assert_ne!(Some(self), Self::current(), "another machine must do that");
+        turns::finish_computations(self.0);
         with(|kernel| kernel.kill(self.0));
         release_reservations(self.0);
     }
@@ -114,12 +115,14 @@ impl Machine {
     /// Also loses or tears writes that are not synced, and closes no connection.
     pub fn cut_power(self) {
         assert_ne!(Some(self), Self::current(), "another machine must do that");
+        turns::finish_computations(self.0);
         with(|kernel| kernel.cut_power(self.0));
         release_reservations(self.0);
     }
 
     /// Like SIGSTOP and SIGCONT.
     pub fn set_paused(self, is_paused: bool) {
+        turns::finish_computations(self.0);
         with(|kernel| kernel.machines[self.0].is_paused = is_paused);
     }
 
@@ -166,6 +169,20 @@ impl Machine {
             }
             disk.create((above, name.into()), Some(File::with(content))).expect("the file is new");
             disk.sync_dir(above);
+        });
+    }
+
+    /// Removes the files whose paths begin like this. The machine must have no process.
+    pub fn remove_files(self, prefix: &str) {
+        self.on_disk(|disk| {
+            for (path, _) in
+                disk.files_below(ROOT, "").into_iter().filter(|(path, _)| path.starts_with(prefix))
+            {
+                let entry = disk.entry(ROOT, path.as_bytes()).expect("it was listed");
+                let dir = entry.0;
+                disk.remove(entry, false).expect("it was listed");
+                disk.sync_dir(dir);
+            }
         });
     }
 

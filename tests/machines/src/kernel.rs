@@ -49,6 +49,8 @@ pub(crate) struct MachineState {
     pub(crate) has_power: bool,
     /// Its threads get no turn, as after SIGSTOP.
     pub(crate) is_paused: bool,
+    /// False while its threads must reach their next calls.
+    pub(crate) is_interruptible: bool,
     pub(crate) clock_error_ms: i64,
     pub(crate) cores: usize,
     pub(crate) disk: Disk,
@@ -87,6 +89,7 @@ impl Kernel {
         self.machines.push(MachineState {
             has_power: true,
             is_paused: false,
+            is_interruptible: true,
             clock_error_ms: 0,
             cores,
             disk,

@@ -6,10 +6,12 @@
 //! ```text
 //! control    what a test does: start threads on a machine, and cause faults
 //! calls      the functions of the C library: they convert arguments, and wait
+//! allocator  interrupts threads between two calls
+//! turns      lets one thread of the system run
 //! kernel     the model, without pointers: threads, network, epoll, disks
 //! ```
 //!
-//! **Invariant**: only one thread of a simulation runs at a time. It keeps its turn until it calls one of these functions.
+//! **Invariant**: only one thread of a simulation runs at a time. It keeps its turn until it calls one of these functions, or allocates.
 //! Then the seed chooses the next one. If none can run, the clock jumps to the next event.
 //!
 //! **Invariant**: a simulated thread reaches no socket or file of the real machine, and starts no process.
@@ -17,6 +19,7 @@
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 #![expect(unsafe_code, reason = "the functions of the C library take pointers")]
 
+mod allocator;
 mod calls;
 mod control;
 mod kernel;

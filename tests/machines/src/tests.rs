@@ -2,9 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::hint::black_box;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::FileExt as _;
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::thread::{self, sleep};
 use std::time::Duration;
@@ -13,7 +16,12 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;
 
-const TIMING: Timing = Timing { switch_chance: 0.5, stall_chance: 0.05, stall_max: Duration::from_millis(1) };
+const TIMING: Timing = Timing {
+    switch_chance: 0.5,
+    stall_chance: 0.05,
+    preemption_chance: 0.1,
+    stall_max: Duration::from_millis(1),
+};
 const SECOND: Duration = Duration::from_secs(1);
 
 fn outcomes<T: Ord + Send>(seeds: u64, test: impl Fn() -> T + Sync) -> BTreeSet<T> {
@@ -55,6 +63,18 @@ fn a_seed_chooses_the_order_of_threads() {
     };
     assert_eq!(outcomes(200, order).len(), 6);
     assert!((0..20).all(|seed| simulate(seed, TIMING, order) == simulate(seed, TIMING, order)));
+}
+
+#[test]
+fn an_allocation_lets_an_update_get_lost() {
+    let total = || {
+        let total = AtomicU32::new(0);
+        let add =
+            || (0..100).for_each(|_| total.store(*black_box(Box::new(total.load(Relaxed))) + 1, Relaxed));
+        thread::scope(|scope| drop([scope.spawn(add), scope.spawn(add)]));
+        total.into_inner()
+    };
+    assert!(outcomes(50, total).first() < Some(&200));
 }
 
 #[test]

@@ -53,6 +53,25 @@ pub(crate) fn interruptible() {
     interruption.into_iter().for_each(sleep);
 }
 
+/// May stall the thread in the middle of a computation.
+pub(crate) fn interrupt_computation() {
+    let own = caller().thread;
+    if let Some(time) = with(|kernel| kernel.interruption_of_computation(own)) {
+        wait(Wait::Computing(caller().machine), Some(with(|kernel| kernel.now + time)));
+        with(|kernel| kernel.thread(own).is_computing = false);
+    }
+}
+
+/// Lets the interrupted computations of a machine go on to their next call. They may hold a lock that all machines share,
+/// like that of the log, so the machine must not stop or end before.
+pub(crate) fn finish_computations(machine: MachineId) {
+    with(|kernel| kernel.machines[machine].is_interruptible = false);
+    while with(|kernel| kernel.wake_computations(machine)) {
+        sleep(Duration::from_micros(10));
+    }
+    with(|kernel| kernel.machines[machine].is_interruptible = true);
+}
+
 pub(crate) fn sleep(time: Duration) {
     wait(Wait::Time, Some(with(|kernel| kernel.now.saturating_add(time))));
 }

@@ -37,7 +37,7 @@ fn resume(cluster: &Cluster, part: &str) -> Result<String, String> {
     let mut stages = admin::get::<Status>(broker, "/v1/status")?.stages;
     stages.retain(|stage| stage.stage.split('.').next() == Some(part));
     if stages.iter().any(|stage| stage.state == StageState::Paused) {
-        admin::post(broker, &format!("/v1/pipelines/{NAME}/stages/{part}/resume"), &Value::Null)?;
+        admin::post(broker, &format!("/v1/pipelines/{NAME}/resume"), &Value::Null)?;
     }
     let states = stages
         .iter()
@@ -53,9 +53,10 @@ fn value_of(record: &Record) -> Value {
     parse(record.value.as_deref().expect("an event has a value"))
 }
 
-fn ids(values: impl Iterator<Item = Value>) -> Vec<String> {
-    let mut ids = Vec::from_iter(values.map(|value| value["id"].to_string()));
-    ids.sort();
+/// The records of a key keep their order.
+fn ids_by_key<'a>(records: impl Iterator<Item = &'a Record>) -> Vec<(&'a str, String)> {
+    let mut ids = Vec::from_iter(records.map(|record| (&*record.key, value_of(record)["id"].to_string())));
+    ids.sort_by_key(|(key, _)| *key);
     ids
 }
 
@@ -72,9 +73,10 @@ fn compare(world: &World, client: &mut Client<'_>, part: &str, inputs: &Inputs) 
     let events = || records_of(&inputs[EVENTS]);
     if part == "sink" {
         let received = world.services.stored.lock().received.clone();
-        let received = ids(received.iter().map(|body| parse(&String::from_utf8_lossy(body))));
+        let received = received.iter().map(|body| parse(&String::from_utf8_lossy(body))["id"].to_string());
         // A sink may repeat records.
-        return equal(&BTreeSet::from_iter(received), &BTreeSet::from_iter(ids(events().map(value_of))));
+        let expected = events().map(|event| value_of(event)["id"].to_string());
+        return equal(&BTreeSet::from_iter(received), &BTreeSet::from_iter(expected));
     }
     let output = read_topic(client, &format!("{NAME}.{part}"))?;
     let by_group = |row: Value| (row["g"].to_string(), row);
@@ -85,7 +87,17 @@ fn compare(world: &World, client: &mut Client<'_>, part: &str, inputs: &Inputs) 
                 part == "copy" || records_of(&output).map(value_of).all(has_name),
                 "a lookup has missed its row"
             );
-            return equal(&ids(records_of(&output).map(value_of)), &ids(events().map(value_of)));
+            return equal(&ids_by_key(records_of(&output)), &ids_by_key(events()));
+        }
+        "join" => {
+            let pair = |row: &Value, name: Value| (row["id"].to_string(), name.to_string());
+            let found = table_of(records_of(&output))
+                .into_values()
+                .map(parse)
+                .map(|of| pair(&of["row"], of["name"].clone()));
+            let rows = table_of(records_of(&inputs[ROWS])).into_values().map(parse);
+            let expected = rows.map(|row| pair(&row, format!("name {}", row["g"]).into()));
+            return equal(&Vec::from_iter(found), &Vec::from_iter(expected));
         }
         "counts" => totals(events().map(|event| (event.key.clone(), value_of(event)))),
         "totals" => totals(table_of(records_of(&inputs[ROWS])).into_values().map(parse).map(by_group)),

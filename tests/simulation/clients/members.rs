@@ -21,7 +21,7 @@ use crate::settings::{about, one_of};
 use crate::story::World;
 
 pub(super) const MEMBERS: usize = 3;
-const GROUP: &str = "members";
+pub(crate) const GROUP: &str = "members";
 /// The broker's default, which the members also use as their rebalance timeout.
 const SESSION: Duration = Duration::from_secs(45);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(700);

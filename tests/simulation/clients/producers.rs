@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::thread::sleep;
+use std::time::Duration;
 
 use millstream_runtime::partitioner::Partitioner;
 use millstream_wire::ErrorCode;
@@ -16,8 +17,8 @@ use crate::kafka::{
 use crate::settings::about;
 use crate::story::World;
 
-/// The keys of the table.
-const ROW_KEYS: usize = 20;
+/// The chance that a batch arrives again after a pause, like a request that the network has held up.
+const REPEAT_CHANCE: f64 = 0.1;
 const TRANSACTION_TIMEOUT_MS: i32 = 10_000;
 
 pub(super) fn init_producer_id(
@@ -48,7 +49,7 @@ pub(super) fn run(world: &World, topic: &'static str, producer: usize) {
     let mut numbers = 0..;
     while world.has_load() {
         let random = &mut client.random;
-        let mut key = || format!("k{}", random.random_range(0..ROW_KEYS));
+        let mut key = || format!("k{}", random.random_range(0..world.settings.keys));
         let keys = [key(), key(), key()];
         // The rows of a table are placed by their keys, as Java's producer does it.
         let place = |key: &String| Partitioner::Murmur2.partition(key.as_bytes(), world.settings.partitions);
@@ -67,8 +68,15 @@ pub(super) fn run(world: &World, topic: &'static str, producer: usize) {
             batches.push_back((batch_of(&records, id, *sequence, false), records));
             *sequence += batches.back().map_or(0, |(_, records)| records.len() as i32);
         }
+        let (last, _) = batches.back().cloned().expect("there is one");
         deliver(world, &mut client, ((topic, index), producer), batches);
         sleep(about(&mut client.random, world.settings.write_interval));
+        if client.random.random_bool(REPEAT_CHANCE) || world.settings.write_interval > Duration::from_secs(1)
+        {
+            // The checks find it if it is stored again.
+            let request = produce_request((topic, index), &last, None);
+            let _ = client.call(Target::Leader((topic, index)), 11, &request, base_offset);
+        }
     }
 }
 

@@ -61,8 +61,9 @@ unsafe fn create_thread(
         let thread = kernel.add_thread(machine);
         (thread, Arc::clone(&kernel.thread(thread).turn))
     });
-    let start =
-        Box::into_raw(Box::new(Start { routine, argument, caller: Caller { thread, machine }, turn }));
+    // The new thread may be chosen, so nothing may interrupt this one before it exists.
+    let start = Start { routine, argument, caller: Caller { thread, machine }, turn };
+    let start = outside(|| Box::into_raw(Box::new(start)));
     let mut handle = 0;
     let error = outside(|| unsafe { libc::pthread_create(&raw mut handle, attributes, begin, start.cast()) });
     assert_eq!(error, 0, "the system starts a thread");

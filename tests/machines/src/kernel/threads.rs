@@ -23,6 +23,8 @@ pub struct Timing {
     pub switch_chance: f64,
     /// The chance that a call stalls its thread, for up to `stall_max`.
     pub stall_chance: f64,
+    /// The same between two calls, for some of the allocations.
+    pub preemption_chance: f64,
     pub stall_max: Duration,
 }
 
@@ -30,6 +32,8 @@ pub struct Timing {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Wait {
     Time,
+    /// The end of a stall between two calls.
+    Computing(MachineId),
     Futex(usize),
     End(ThreadId),
     Epoll(Object),
@@ -53,6 +57,8 @@ pub(crate) struct Thread {
     pub(crate) turn: Arc<AtomicU32>,
     pub(crate) has_ended: bool,
     pub(crate) has_timed_out: bool,
+    /// True while it stands between two calls.
+    pub(crate) is_computing: bool,
     pub(crate) cpu_time: Duration,
     wait: Option<Wait>,
     timeout: Option<(Duration, u64)>,
@@ -76,6 +82,7 @@ impl Kernel {
             turn: Arc::default(),
             has_ended: false,
             has_timed_out: false,
+            is_computing: false,
             cpu_time: Duration::ZERO,
             wait: None,
             timeout: None,
@@ -92,12 +99,27 @@ impl Kernel {
 
     /// Returns the time for which a call gives its turn away, if it does.
     pub(crate) fn interruption(&mut self) -> Option<Duration> {
-        let Timing { switch_chance, stall_chance, stall_max } = self.threads.timing;
+        let Timing { switch_chance, stall_chance, stall_max, .. } = self.threads.timing;
         if self.random.random_bool(stall_chance) {
             return Some(self.some_time(stall_max));
         }
         self.run_due_events();
         (!self.threads.ready.is_empty() && self.random.random_bool(switch_chance)).then_some(Duration::ZERO)
+    }
+
+    pub(crate) fn interruption_of_computation(&mut self, id: ThreadId) -> Option<Duration> {
+        let (Timing { preemption_chance, stall_max, .. }, machine) =
+            (self.threads.timing, self.thread(id).machine);
+        let is_interrupted =
+            self.machines[machine].is_interruptible && self.random.random_bool(preemption_chance);
+        self.thread(id).is_computing = is_interrupted;
+        is_interrupted.then(|| self.some_time(stall_max))
+    }
+
+    /// Returns false if the machine has no interrupted computation.
+    pub(crate) fn wake_computations(&mut self, machine: MachineId) -> bool {
+        self.wake(Wait::Computing(machine), usize::MAX);
+        self.threads.all.iter().any(|thread| thread.machine == machine && thread.is_computing)
     }
 
     pub(crate) fn begin_wait(&mut self, id: ThreadId, wait: Wait, deadline: Option<Duration>) {
