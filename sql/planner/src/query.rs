@@ -1,7 +1,7 @@
 //! A planned query. `apply` stores it, so a later release never plans a running query in another way.
 
 use millstream_description::Description;
-use millstream_sql_program::{Operator, Program, Source};
+use millstream_sql_program::{Operator, Program, ResultKey, Results, Sink, Source};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{Columns, Lags};
@@ -25,6 +25,16 @@ pub struct Query {
 }
 
 impl Query {
+    /// True if each result has the key of its input, because the query only filters and maps a topic.
+    pub fn keeps_input_keys(&self) -> bool {
+        let Some(Link::Program { config, .. }) = self.pieces.last().and_then(|piece| piece.links.last())
+        else {
+            return false;
+        };
+        let sink = Program::deserialize(config).map(|program| program.sink);
+        matches!(sink, Ok(Sink::Results(Results { key: ResultKey::Input, .. })))
+    }
+
     /// True if it reads the rows of a table with FOR SYSTEM_TIME AS OF.
     pub fn reads_versions_of(&self, topic: &str) -> bool {
         let keeps_versions = |piece: &Piece| {

@@ -348,9 +348,8 @@ impl<'a> Pipelines<'a> {
         }
         let of_input = |input: &String| self.key_of(input, steps + 1);
         if let Some(planned) = facts.queries.get(&part.name) {
-            // A query that only filters and maps a topic keeps its keys, unless it selects unique columns.
-            if let ([(input, _)], [], 0) =
-                (&part.from[..], &planned.query.columns.key[..], planned.query.state_id)
+            if let [(input, _)] = &part.from[..]
+                && planned.query.keeps_input_keys()
             {
                 return of_input(input);
             }
