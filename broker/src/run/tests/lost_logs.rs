@@ -91,6 +91,37 @@ async fn the_last_replica_in_sync_is_given_up_on_request_only() {
     }
 }
 
+/// Symptom: acknowledged records were lost although a replica had them. Cause: an unclean election took the first live
+/// replica, and the others cut their logs to match it. Fix: it takes the longest log.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unclean_election_takes_the_replica_with_the_most_records() {
+    let four = BrokerId(4);
+    let first = Node::start().await;
+    first.running.choose_controllers(&[ONE].into()).await.unwrap();
+    let (second, third, fourth) = (first.join("2").await, first.join("3").await, first.join("4").await);
+    first.create_on("orders", &[TWO, THREE, four], &[("min.insync.replicas", "2")]).await;
+    second.until_leading("orders").await;
+    assert_eq!(second.produce("orders", batch(&["a"])).await.error_code, ErrorCode::NONE);
+    let third = third.stop().await;
+    second.until(|image| partition(image, "orders").isr[..] == [TWO, four]).await;
+    assert_eq!(second.produce("orders", batch(&["b"])).await.error_code, ErrorCode::NONE);
+    let fourth = fourth.stop().await;
+    second.until(|image| partition(image, "orders").isr[..] == [TWO]).await;
+    second.stop().await;
+
+    let third = Node::start_on(&third, &[("node.id", "3")]).await.unwrap();
+    let fourth = Node::start_on(&fourth, &[("node.id", "4")]).await.unwrap();
+    first.until(|image| image.is_alive(THREE) && image.is_alive(four) && !image.is_alive(TWO)).await;
+    let elected = first.running.elect_leaders(Some(vec![("orders".to_owned(), 0)]), true).await;
+    assert!(elected.iter().all(|(_, elected)| elected.is_ok()), "{elected:?}");
+    fourth.until(|image| partition(image, "orders").isr.len() == 2).await;
+    fourth.until_leading("orders").await;
+    assert_eq!(fourth.records("orders").await, [(0, "a".to_owned()), (1, "b".to_owned())]);
+    for node in [third, fourth, first] {
+        node.stop().await;
+    }
+}
+
 /// Exchanges the disk at `log_dir` with the one at `other`, if there is one.
 fn swap(log_dir: &Path, other: &Path) {
     let between = log_dir.with_extension("between");

@@ -174,3 +174,23 @@ async fn only_a_confirmed_leader_says_that_an_offset_is_beyond_its_log() {
     assert_eq!(records_of(&two.fetch("orders", 0).await), [at(0, "x")]);
     join(two.stop(), one.stop()).await;
 }
+
+/// Symptom: a producer failed after it had come back to a leader that was cut off. Cause: that one lacked the batches of
+/// its successor, and answered OUT_OF_ORDER_SEQUENCE_NUMBER. Fix: the controller confirms the leader first.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_confirmed_leader_says_that_a_sequence_has_a_gap() {
+    let one = Node::start().await;
+    let two = one.join("2").await;
+    one.until(|image| image.is_alive(TWO)).await;
+    one.create_on("orders", &[TWO], &[]).await;
+    two.until_leading("orders").await;
+    let produce =
+        async |sequence| two.produce("orders", sequenced_batch(0, sequence, &["x"])).await.error_code;
+    assert_eq!(produce(0).await, ErrorCode::NONE);
+    assert_eq!(produce(5).await, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+
+    // Without a controller, broker 2 can't tell whether it still leads.
+    one.running.metadata().shutdown().await;
+    assert_eq!(produce(5).await, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    join(two.stop(), one.stop()).await;
+}
