@@ -98,6 +98,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("foundation/port", "sdk/record", ""),
     // Files that the tests and the binary embed.
     ("tests/plugins", "plugins/builtin", ""),
+    ("tests/machines", "", ""),
     ("tests/text-guests", "sdk/record", ""),
     ("plugins/builtin", "", ""),
     ("sdk/templates", "", ""),

@@ -1,7 +1,7 @@
 //! The faults of a round. Several may overlap, and each ends after a random time.
 
 use std::collections::BTreeMap;
-use std::thread::sleep;
+use std::thread::{Thread, sleep};
 use std::time::Duration;
 
 use rand::RngExt as _;
@@ -9,10 +9,10 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use simulated_machines::{DiskFaults, Link, Machine, count, now};
 
-use crate::checks;
 use crate::cluster::Broker;
 use crate::settings::{Weather, about, one_of, random};
 use crate::story::World;
+use crate::{checks, log};
 
 /// The mean durations of a fault, from less than a heartbeat to more than each timeout of the brokers.
 const DURATIONS_MS: [u64; 6] = [100, 1000, 2500, 5000, 12_000, 30_000];
@@ -33,6 +33,8 @@ pub(crate) enum Fault {
     Isolate,
     /// Between all machines of two random halves.
     Split,
+    /// Some connections of a broker stand still, and the others work. So it may serve with old metadata.
+    HoldConnections,
     ResetConnections,
     SlowLinks,
     SlowDisk,
@@ -49,7 +51,8 @@ pub(crate) enum Fault {
 
 impl Fault {
     pub(crate) const OF_VICTIM: [Self; 3] = [Self::DamagedFile, Self::LostLogs, Self::LostDisk];
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 16] = [
+        Self::HoldConnections,
         Self::Kill,
         Self::Stop,
         Self::PowerCut,
@@ -70,30 +73,38 @@ impl Fault {
 
 type Mend<'a> = Box<dyn FnOnce() + 'a>;
 
+struct Ongoing<'a> {
+    end: Duration,
+    name: String,
+    broker: &'a Broker,
+    mend: Mend<'a>,
+}
+
 struct Faults<'a> {
     world: &'a World,
     random: SmallRng,
-    /// The ends of the faults, each with its time and its name.
-    ends: Vec<(Duration, String, Mend<'a>)>,
+    ongoing: Vec<Ongoing<'a>>,
     /// By a broker's id: the time before which it is not started.
     down_until: BTreeMap<i32, Duration>,
 }
 
-/// Causes faults for the time of a round, and then ends them.
-pub(crate) fn run(world: &World) {
-    let mut faults = Faults { world, random: random(), ends: Vec::new(), down_until: BTreeMap::new() };
+/// Causes faults for the time of a round, and then ends them. `operator` is woken just before some of them.
+pub(crate) fn run(world: &World, operator: &Thread) {
+    let mut faults = Faults { world, random: random(), ongoing: Vec::new(), down_until: BTreeMap::new() };
     let (end, mut next) = (now() + world.settings.round_time, now());
+    let is_whole = || world.cluster.brokers.iter().all(Broker::is_ready) && checks::is_healed(world).is_ok();
     while now() < end {
-        let is_whole =
-            || world.cluster.brokers.iter().all(Broker::is_ready) && checks::is_healed(world).is_ok();
-        if now() >= next
-            && (world.settings.weather != Weather::Mild || is_whole())
-            && let Some(fault) = world.settings.faults.choose(&mut faults.random)
-        {
-            faults.begin(*fault);
+        if now() >= next && (world.settings.weather != Weather::Mild || is_whole()) {
+            let broker = faults.wait_for_moment(operator);
+            faults.begin(broker);
             next = now() + world.settings.fault_interval.mul_f64(faults.random.random_range(0.0..2.0));
         }
-        faults.end_until(now());
+        // The next fault often meets a broker while it recovers from the last one.
+        for broker in faults.end_until(now()) {
+            if faults.random.random_bool(0.4) {
+                faults.begin(Some(broker));
+            }
+        }
         for broker in &world.cluster.brokers {
             // A node that has just exited starts in the next step.
             if broker.reap().is_none()
@@ -108,22 +119,42 @@ pub(crate) fn run(world: &World) {
 }
 
 impl<'a> Faults<'a> {
-    fn end_until(&mut self, time: Duration) {
-        for (_, name, mend) in self.ends.extract_if(.., |(end, ..)| *end <= time) {
-            tracing::info!("{name} ends");
-            mend();
+    /// Races lie in the few milliseconds in which something changes, and a random time seldom hits those. So a fault often
+    /// follows a request of the operator, or a line of the log. Returns the broker that it should hit, if there is one.
+    fn wait_for_moment(&mut self, operator: &Thread) -> Option<&'a Broker> {
+        if self.random.random() {
+            operator.unpark();
         }
+        let machine = self.random.random::<bool>().then(|| log::wait_for_line(5 * STEP)).flatten();
+        sleep(Duration::from_micros(one_of(&mut self.random, &[0, 300, 3000, 20_000])));
+        self.world
+            .cluster
+            .brokers
+            .iter()
+            .find(|broker| Some(broker.machine) == machine)
+            .filter(|_| self.random.random())
     }
 
-    fn begin(&mut self, fault: Fault) {
+    /// Returns the brokers whose faults have ended.
+    fn end_until(&mut self, time: Duration) -> Vec<&'a Broker> {
+        let end = |Ongoing { name, broker, mend, .. }: Ongoing<'a>| {
+            tracing::info!("{name} ends");
+            mend();
+            broker
+        };
+        self.ongoing.extract_if(.., |fault| fault.end <= time).map(end).collect()
+    }
+
+    fn begin(&mut self, broker: Option<&'a Broker>) {
         let Self { world, random, .. } = self;
+        let Some(&fault) = world.settings.faults.choose(random) else { return };
         let (world, mean) = (*world, Duration::from_millis(one_of(random, &DURATIONS_MS)));
         let victim = world
             .settings
             .victim
             .and_then(|id| world.cluster.broker(id))
             .filter(|_| Fault::OF_VICTIM.contains(&fault));
-        let broker = victim.or(world.cluster.brokers.choose(random)).expect("there is one");
+        let broker = victim.or(broker).or(world.cluster.brokers.choose(random)).expect("there is one");
         let end = now() + about(random, mean);
         let name = format!("{fault:?} at broker {} ({})", broker.id, broker.machine.address());
         tracing::info!("{name} begins");
@@ -150,7 +181,7 @@ impl<'a> Faults<'a> {
             Fault::ResetConnections => {
                 return world.machines().for_each(|other| machine.reset_connections(other));
             }
-            Fault::CutLink | Fault::Isolate | Fault::Split | Fault::SlowLinks => {
+            Fault::CutLink | Fault::Isolate | Fault::Split | Fault::SlowLinks | Fault::HoldConnections => {
                 self.change_links(fault, machine)
             }
             Fault::SlowDisk | Fault::FullDisk | Fault::FailedSync => self.change_disk(fault, broker),
@@ -164,7 +195,7 @@ impl<'a> Faults<'a> {
                 Box::new(|| world.services.stored.lock().failure_chance = 0.0)
             }
         };
-        self.ends.push((end, name, mend));
+        self.ongoing.push(Ongoing { end, name, broker, mend });
     }
 
     fn take_down(&mut self, broker: &Broker, how: fn(&Broker), until: Duration) {
@@ -193,11 +224,12 @@ impl<'a> Faults<'a> {
         };
         let link = match fault {
             Fault::SlowLinks => Link {
-                is_cut: false,
+                cut_share: 0.0,
                 delay_max: Duration::from_millis(one_of(random, &[20, 300, 2000])),
                 bytes_per_second: one_of(random, &[2e4, 1e6]),
             },
-            _ => Link { is_cut: true, ..Link::default() },
+            Fault::HoldConnections => Link { cut_share: one_of(random, &[0.1, 0.3]), ..Link::default() },
+            _ => Link { cut_share: 1.0, ..Link::default() },
         };
         tracing::info!(
             ?link,

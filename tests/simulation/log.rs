@@ -1,7 +1,11 @@
 //! The log of all machines, with simulated times. Each kind of line is also a counter, which shows the paths that a seed has reached.
 
 use std::fmt;
+use std::thread::{self, Thread};
+use std::time::Duration;
 
+use parking_lot::Mutex;
+use rand::RngExt as _;
 use simulated_machines::{Machine, count, now};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -9,6 +13,8 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
 use tracing_subscriber::{EnvFilter, Layer};
+
+use crate::settings::random;
 
 pub(crate) const DEFAULT_FILTER: &str = "info,openraft=off";
 /// The length of a counter's name.
@@ -30,6 +36,28 @@ impl FormatTime for Place {
     }
 }
 
+/// The thread that waits for a line, and the machine that has written one.
+static WAIT: Mutex<(Option<Thread>, Option<Machine>)> = Mutex::new((None, None));
+
+/// Returns just after some line of a node, with its machine.
+pub(crate) fn wait_for_line(time_max: Duration) -> Option<Machine> {
+    let waiting = thread::current();
+    *WAIT.lock() = (Some(waiting), None);
+    thread::park_timeout(time_max);
+    std::mem::take(&mut *WAIT.lock()).1
+}
+
+fn end_wait() {
+    // No call may come while the lock is held, because the machine could be killed there.
+    let is_awaited = WAIT.lock().0.is_some();
+    let is_chosen = is_awaited && random().random_bool(0.3);
+    let waiting = WAIT.lock().0.take_if(|_| is_chosen);
+    if let Some(waiting) = waiting {
+        WAIT.lock().1 = Machine::current();
+        waiting.unpark();
+    }
+}
+
 struct Counter;
 
 impl<S: Subscriber> Layer<S> for Counter {
@@ -42,6 +70,7 @@ impl<S: Subscriber> Layer<S> for Counter {
             let mut name = Name::default();
             event.record(&mut name);
             count(&format!("log: {}{}", name.start, name.code));
+            end_wait();
         }
     }
 }

@@ -1,6 +1,6 @@
 //! What an administrator does during the faults. Any request may fail, and none may change a result.
 
-use std::thread::sleep;
+use std::thread::{park_timeout, sleep};
 use std::time::Duration;
 
 use millstream_wire::alter_partition_reassignments_request::{
@@ -58,7 +58,7 @@ pub(crate) fn run(world: &World) {
         if perform(world, &mut client, chore, broker).is_some() {
             count(&format!("operator: {chore:?}"));
         }
-        sleep(about(&mut client.random, INTERVAL));
+        park_timeout(about(&mut client.random, INTERVAL));
     }
 }
 

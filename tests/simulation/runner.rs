@@ -36,6 +36,9 @@ enum Arguments {
         /// Stops at the first seed that fails
         #[arg(long)]
         fail_fast: bool,
+        /// Begins no further seed after this time
+        #[arg(long)]
+        seconds: Option<i64>,
     },
     /// Runs one seed, and prints its log
     Replay {
@@ -88,8 +91,10 @@ pub(crate) fn main() -> ExitCode {
     match is_command.then(Arguments::parse) {
         Some(Arguments::Seed { seed, log }) => story::run(seed, &log),
         Some(Arguments::Replay { seed, log }) => replay(seed, &log),
-        Some(Arguments::Run { first, seeds, twice, fail_fast }) => {
-            let totals = run(first..first + seeds, twice, fail_fast);
+        Some(Arguments::Run { first, seeds, twice, fail_fast, seconds }) => {
+            let second = || clock_gettime(ClockId::Monotonic).tv_sec;
+            let end = seconds.map_or(i64::MAX, |seconds| second() + seconds);
+            let totals = run((first..first + seeds).take_while(|_| second() < end), twice, fail_fast);
             println!("{:>9} {:>6}  what was reached", "times", "seeds");
             totals.counts.iter().for_each(|(name, (times, seeds))| println!("{times:9} {seeds:6}  {name}"));
             totals.conclude()
@@ -119,7 +124,7 @@ fn replay(seed: u64, filter: &str) -> ExitCode {
     ExitCode::from(u8::from(report.failure.is_some()))
 }
 
-fn run(seeds: Range<u64>, twice: bool, fail_fast: bool) -> Totals {
+fn run(seeds: impl Iterator<Item = u64> + Send, twice: bool, fail_fast: bool) -> Totals {
     pipeline::compile_plugins();
     let (seeds, totals) = (Mutex::new(seeds), Mutex::new(Totals::default()));
     let next = || seeds.lock().expect("no thread panics").next();

@@ -105,7 +105,12 @@ impl Settings {
             35..45 if settings.padding_bytes_max < 1000 => {
                 settings.config.retain(|(key, _)| *key != "replica.lag.time.max.ms");
                 settings.link =
-                    Link { is_cut: false, delay_max: Duration::from_millis(40), bytes_per_second: 3e5 };
+                    Link { cut_share: 0.0, delay_max: Duration::from_millis(40), bytes_per_second: 3e5 };
+            }
+            // A few kinds of faults meet each other more often than many.
+            45..75 => {
+                let others = Fault::ALL.sample(random, 2).copied();
+                settings.faults = others.chain([one_of(random, &[Fault::Hang, Fault::Kill])]).collect();
             }
             _ => {}
         }
@@ -152,7 +157,11 @@ impl Settings {
             has_transactions: random.random(),
             has_group: random.random(),
             has_tiering: random.random_bool(0.3),
-            stages: if random.random() { some_of(random, &crate::pipeline::PARTS) } else { Vec::new() },
+            stages: if random.random_bool(0.6) {
+                some_of(random, &crate::pipeline::PARTS)
+            } else {
+                Vec::new()
+            },
         }
     }
 

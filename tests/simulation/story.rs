@@ -72,8 +72,8 @@ fn end(failure: Option<String>) -> ! {
 fn watch_for_busy_loops() {
     loop {
         let before = simulated_machines::calls();
-        sleep(Duration::from_secs(5));
-        let calls = (simulated_machines::calls() - before) / 5;
+        sleep(Duration::from_secs(2));
+        let calls = (simulated_machines::calls() - before) / 2;
         assert!(calls < CALLS_PER_SECOND_MAX, "a thread is in a busy loop");
     }
 }
@@ -106,11 +106,9 @@ fn run_round(world: &Arc<World>, round: usize) {
     world.has_load.store(true, Relaxed);
     let mut threads = clients::start(world, round);
     let of_operator = Arc::clone(world);
-    threads.push((
-        "the operator".to_owned(),
-        world.client_machines[0].spawn(move || operator::run(&of_operator)),
-    ));
-    faults::run(world);
+    let operator = world.client_machines[0].spawn(move || operator::run(&of_operator));
+    faults::run(world, operator.thread());
+    threads.push(("the operator".to_owned(), operator));
     tracing::info!("the faults have ended");
     checks::while_one_is_down(world);
     world.has_load.store(false, Relaxed);

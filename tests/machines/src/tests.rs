@@ -123,7 +123,7 @@ fn a_link_that_is_cut_in_one_direction_delivers_when_it_is_mended() {
         let (client, server) = (Machine::current().unwrap(), Machine::new(1));
         start_echo(server);
         let mut stream = TcpStream::connect((server.address(), 7)).unwrap();
-        server.set_link(client, Link { is_cut: true, ..Link::default() });
+        server.set_link(client, Link { cut_share: 1.0, ..Link::default() });
         assert_eq!(echo(&mut stream), Err(ErrorKind::WouldBlock));
         server.set_link(client, Link::default());
         stream.read_exact(&mut [0]).unwrap();

@@ -53,6 +53,7 @@ pub(super) fn run(world: &World, number: usize) {
         }
         sleep(about(&mut member.client.random, HEARTBEAT_INTERVAL));
     }
+    member.leave();
 }
 
 fn new_id() -> String {

@@ -18,7 +18,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(924);
 /// The way from one machine to another.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Link {
-    pub is_cut: bool,
+    /// The share of the connections that it holds up, as when a router has lost one of its paths. With 1, it is cut.
+    pub cut_share: f64,
     /// Each segment takes a random time up to this.
     pub delay_max: Duration,
     /// For each connection.
@@ -27,7 +28,7 @@ pub struct Link {
 
 impl Default for Link {
     fn default() -> Self {
-        Self { is_cut: false, delay_max: Duration::from_micros(500), bytes_per_second: 1e9 }
+        Self { cut_share: 0.0, delay_max: Duration::from_micros(500), bytes_per_second: 1e9 }
     }
 }
 
@@ -93,8 +94,10 @@ impl Kernel {
         self.network.links.get(&(route.from, route.to)).copied().unwrap_or_default()
     }
 
-    pub(super) fn is_passable(&self, route: Route) -> bool {
-        !self.link(route).is_cut && self.machines[route.to].has_power
+    fn is_passable(&self, sender: Object, route: Route) -> bool {
+        // The fractions of the multiples of this number are spread evenly.
+        let place = (f64::from(sender) * std::f64::consts::GOLDEN_RATIO).fract();
+        place >= self.link(route).cut_share && self.machines[route.to].has_power
     }
 
     pub(super) fn transmit(&mut self, sender: Object, route: Route, segment: Segment) {
@@ -115,7 +118,7 @@ impl Kernel {
     pub(super) fn deliver(&mut self, sender: Object) {
         let Some(mut flight) = self.network.flights.remove(&sender) else { return };
         let route = flight.route;
-        if !self.is_passable(route) {
+        if !self.is_passable(sender, route) {
             let held = self.now - *flight.held_since.get_or_insert(self.now);
             if held > SILENCE_MAX {
                 return self.fail(sender, libc::ETIMEDOUT);
