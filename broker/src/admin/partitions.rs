@@ -3,7 +3,7 @@
 use super::topics::stored_topic;
 use crate::broker::Broker;
 use crate::ids::{BrokerId, PartitionIndex, TopicId, TopicIdPartition, TopicName};
-use crate::metadata::{self, Command, Election, MetadataImage, ProposeError, Rejection};
+use crate::metadata::{self, Command, Election, MetadataImage, ProposeError, Rejection, Unconfirmed};
 
 /// A partition as clients name it: its topic and its index.
 pub(crate) type Named = (String, i32);
@@ -30,6 +30,8 @@ pub enum AdminError {
     EligibleNotAvailable,
     #[error("broker {0} does not answer, and may have the most records: try again, or stop that broker")]
     SilentReplica(BrokerId),
+    #[error("the partition has changed during the election: try again if it still has no leader")]
+    ChangedMeanwhile,
     #[error("invalid replicas: {0}")]
     InvalidReplicas(String),
     #[error("the partition is not being reassigned: there is nothing to cancel")]
@@ -56,9 +58,7 @@ impl From<Rejection> for AdminError {
             Rejection::ElectionNotNeeded => Self::NoElectionNeeded,
             Rejection::PreferredLeaderNotAvailable => Self::PreferredNotAvailable,
             Rejection::NoReplicaAlive => Self::EligibleNotAvailable,
-            rejection @ Rejection::StalePartitionEpoch { .. } => {
-                Self::ControllerUnavailable(rejection.to_string())
-            }
+            Rejection::StalePartitionEpoch { .. } => Self::ChangedMeanwhile,
             Rejection::NoReassignment => Self::NoReassignment,
             Rejection::UnknownMember(_) => Self::UnknownBroker,
             Rejection::BrokerAlive(_) => Self::BrokerIsAlive,
@@ -86,21 +86,27 @@ impl Broker {
         partitions: Option<Vec<Named>>,
         unclean: bool,
     ) -> Vec<(Named, Result<(), AdminError>)> {
-        let image = self.metadata.image();
+        // A replica that has just started may have the most records, so the choice needs all changes so far.
+        let current = if unclean { self.metadata.current_image().await } else { Ok(self.metadata.image()) };
+        let is_unconfirmed = matches!(current, Err(Unconfirmed::NoAnswer));
+        let image = current.unwrap_or_else(|_| self.metadata.image());
         let election = if unclean { Election::Unclean } else { Election::Preferred };
         let partitions = partitions.unwrap_or_else(|| election_candidates(&image, election));
         let id_of =
             |named| find(&image, named).map(|(topic_id, partition)| TopicIdPartition { topic_id, partition });
-        let compared = partitions.iter().filter(|_| unclean).filter_map(|named| id_of(named).ok());
-        let ends = self.log_ends(&image, compared.collect()).await;
-        let command = |named| match (id_of(named)?, &ends) {
-            (TopicIdPartition { topic_id, partition }, _) if !unclean => {
+        let ids = Vec::from_iter(partitions.iter().filter(|_| unclean).filter_map(|named| id_of(named).ok()));
+        let mut chosen = self.unclean_elections(&image, &ids).await;
+        let command = |named| match id_of(named)? {
+            _ if is_unconfirmed => {
+                Err(AdminError::ControllerUnavailable("it has not confirmed the metadata".to_owned()))
+            }
+            id if unclean => chosen.remove(&id).unwrap_or(Err(AdminError::NoElectionNeeded)),
+            TopicIdPartition { topic_id, partition } => {
                 Ok(Command::ElectLeader { topic_id, partition, election })
             }
-            (id, Ok(ends)) => Ok(ends.election(&image, id)),
-            (_, Err(broker)) => Err(AdminError::SilentReplica(*broker)),
         };
-        let results = self.decide(partitions.iter().map(command).collect()).await;
+        let commands = partitions.iter().map(command).collect();
+        let results = self.decide(commands).await;
         partitions.into_iter().zip(results).collect()
     }
 

@@ -146,7 +146,7 @@ pub(super) fn of_admin(error: &AdminError) -> ErrorCode {
         AdminError::UnknownPartition => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         AdminError::NoElectionNeeded => ErrorCode::ELECTION_NOT_NEEDED,
         AdminError::PreferredNotAvailable => ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE,
-        AdminError::EligibleNotAvailable | AdminError::SilentReplica(_) => {
+        AdminError::EligibleNotAvailable | AdminError::SilentReplica(_) | AdminError::ChangedMeanwhile => {
             ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE
         }
         AdminError::InvalidReplicas(_) | AdminError::LastInSync(_) | AdminError::HasReplicas { .. } => {
