@@ -4,7 +4,7 @@
 
 use serde_json::Value;
 
-use crate::{FieldPath, twins};
+use crate::{Decimal, FieldPath, twins};
 
 /// The value that a row shows for its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,7 +37,9 @@ impl KeyField {
         match serde_json::from_str(json) {
             Ok(Value::Null) if key == b"null" => Self::Null,
             Ok(Value::String(text)) if has_text(key, &text) => Self::Text(text),
-            Ok(Value::Number(_) | Value::Bool(_)) if !twins::is_shared(key) => Self::Other,
+            Ok(Value::Number(_) | Value::Bool(_)) if !twins::is_shared(key) && has_value(key, json) => {
+                Self::Other
+            }
             _ => Self::Unknown,
         }
     }
@@ -47,6 +49,15 @@ impl KeyField {
 fn has_text(key: &[u8], text: &str) -> bool {
     let quoted = Value::from(text).to_string();
     key == text.as_bytes() || key.windows(quoted.len()).any(|part| part == quoted.as_bytes())
+}
+
+/// True if a key is this number or boolean in any spelling, or is JSON with it.
+fn has_value(key: &[u8], json: &str) -> bool {
+    let number = Decimal::parse(json).map(|number| number.to_string());
+    let is_equal = |word: &str| {
+        word == json || (number.is_some() && Decimal::parse(word).map(|of| of.to_string()) == number)
+    };
+    str::from_utf8(key).is_ok_and(|key| key.split(['"', ':', '}', ' ']).any(is_equal))
 }
 
 /// Says why a stage stops at a row whose field is [unknown](KeyField::Unknown).
@@ -75,6 +86,8 @@ mod tests {
             ("null", r#"{"a":{"k":"null"}}"#, "a.k", text("null")),
             ("null", r#"{"left":null,"right":{"k":"null"}}"#, "k", text("null")),
             ("null", r#"{"k":0}"#, "k", KeyField::Unknown),
+            ("1.10", r#"{"a":{"k":5},"b":{"k":"1.10"}}"#, "k", text("1.10")),
+            (r#"{"k": 7.0}"#, r#"{"k":7}"#, "k", KeyField::Other),
             ("null", "no JSON", "k", KeyField::Unknown),
         ] {
             assert_eq!(KeyField::of(key.as_bytes(), row.as_bytes(), field), expected, "{key} {row}");
