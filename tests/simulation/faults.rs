@@ -18,7 +18,7 @@ use crate::{checks, log};
 const DURATIONS_MS: [u64; 6] = [100, 1000, 2500, 5000, 12_000, 30_000];
 /// How often the faults look for nodes that have exited, to start them again as systemd would.
 const STEP: Duration = Duration::from_millis(200);
-const LOG_DIRS: [&str; 3] = ["/data/node/log/", "/data/one/", "/data/two/"];
+const LOG_DIRS: [&str; 3] = ["/data/node/log-0/", "/data/one/", "/data/two/"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {

@@ -6,11 +6,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::RngExt as _;
-use simulated_machines::{Machine, count, now};
+use simulated_machines::{Machine, count, now, outside};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
-use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
 use tracing_subscriber::{EnvFilter, Layer};
 
@@ -20,19 +18,33 @@ pub(crate) const DEFAULT_FILTER: &str = "info,openraft=off";
 /// The length of a counter's name.
 const NAME_CHARACTERS_MAX: usize = 100;
 
+/// The filter decides only what is printed. The counters always see the same lines, because faults follow them.
 pub(crate) fn start(filter: &str) {
-    let lines =
-        tracing_subscriber::fmt::layer().with_ansi(false).with_timer(Place).with_writer(std::io::stderr);
-    let subscriber = tracing_subscriber::registry().with(EnvFilter::new(filter)).with(Counter).with(lines);
+    let layers = Counter
+        .with_filter(EnvFilter::new(DEFAULT_FILTER))
+        .and_then(Printer.with_filter(EnvFilter::new(filter)));
+    let subscriber = tracing_subscriber::registry().with(layers);
     tracing::subscriber::set_global_default(subscriber).expect("a process runs one seed");
 }
 
-/// The simulated second, and the address of the machine.
-struct Place;
+/// Prints each line with the simulated second and its machine. That must not count as a call or an allocation of the node.
+struct Printer;
 
-impl FormatTime for Place {
-    fn format_time(&self, out: &mut Writer<'_>) -> fmt::Result {
-        Machine::current().map_or(Ok(()), |own| write!(out, "{:.4} {}", now().as_secs_f64(), own.address()))
+impl<S: Subscriber> Layer<S> for Printer {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let Some(machine) = Machine::current() else { return };
+        let (second, of) = (now().as_secs_f64(), event.metadata());
+        outside(|| {
+            let mut line = format!("{second:.4} {} {:>5} {}:", machine.address(), of.level(), of.target());
+            event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
+                line += &match field.name() {
+                    "message" => format!(" {value:?}"),
+                    name => format!(" {name}={value:?}"),
+                };
+            });
+            line.push('\n');
+            eprint!("{line}");
+        });
     }
 }
 

@@ -14,7 +14,9 @@
 //! **Invariant**: only one thread of a simulation runs at a time. It keeps its turn until it calls one of these functions, or allocates.
 //! Then the seed chooses the next one. If none can run, the clock jumps to the next event.
 //!
-//! **Invariant**: a simulated thread reaches no socket or file of the real machine, and starts no process.
+//! This is a model, and no sandbox. It replaces the calls that a node makes, so a node reaches no socket or file of the real
+//! machine, and starts no process. Memory, and tokio's pair of sockets for signals, are real. So is each function that
+//! `calls` does not name, like `symlink`: add it there when the product begins to use it.
 
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 #![expect(unsafe_code, reason = "the functions of the C library take pointers")]

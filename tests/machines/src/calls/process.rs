@@ -16,6 +16,8 @@ use crate::turns::{self, CALLER, Caller, caller, interruptible, outside, sleep, 
 const HANDLES_MAX: pthread_t = 1 << 24;
 /// glibc calls the destructors of a thread's keys in so many rounds, after those of Rust's `thread_local!`.
 const DESTRUCTOR_ROUNDS: usize = 4;
+/// These concern only the memory and the threads of the process.
+const REAL_CALLS: [c_long; 3] = [libc::SYS_gettid, libc::SYS_membarrier, libc::SYS_memfd_create];
 const OPEN_FILES_MAX: u64 = 65_536;
 
 type Routine = extern "C" fn(*mut c_void) -> *mut c_void;
@@ -127,10 +129,11 @@ replace! {
     fn pthread_detach(handle: pthread_t) -> c_int where handle < HANDLES_MAX => 0;
     fn sched_yield() -> c_int => sleep_for(Duration::from_micros(1), false);
     fn syscall(number: c_long, a: *mut c_void, b: usize, c: usize, d: *mut c_void, e: usize, f: usize) -> c_long
-        where [libc::SYS_futex, libc::SYS_getrandom, libc::SYS_fcntl].contains(&number) => match number {
+        where !REAL_CALLS.contains(&number) => match number {
         libc::SYS_fcntl => libc::fcntl(a.addr() as c_int, b as c_int, c).into(),
         libc::SYS_futex => answer(futex(&*a.cast(), b as c_int, c as u32, d.cast::<timespec>().as_ref())),
-        _ => fill_random(buffer(a, b)) as c_long,
+        libc::SYS_getrandom => fill_random(buffer(a, b)) as c_long,
+        _ => answer(Err(libc::ENOSYS)),
     };
     fn getrandom(start: *mut c_void, count: usize, flags: c_uint) -> isize => fill_random(buffer(start, count)).cast_signed();
     fn clock_gettime(clock: libc::clockid_t, time: *mut timespec) -> c_int => {

@@ -190,6 +190,9 @@ impl Disk {
 
     /// Returns the kinds of the losses.
     pub(super) fn lose_power(&mut self, random: &mut SmallRng) -> Vec<&'static str> {
+        // The changes of one directory may overtake those of another.
+        let dirs = BTreeSet::from_iter(self.unsynced_names.iter().flatten().map(|((dir, _), _)| *dir));
+        dirs.into_iter().filter(|_| random.random_bool(0.25)).for_each(|dir| self.sync_dir(dir));
         let calls = std::mem::take(&mut self.unsynced_names);
         let kept = random.random_range(0..=calls.len());
         calls[..kept].iter().for_each(|call| apply(&mut self.synced_names, call));

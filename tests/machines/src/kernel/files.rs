@@ -7,7 +7,7 @@ use rand::RngExt as _;
 
 use super::descriptors::{Kind, Object};
 use super::disk::{Disk, Entry, Inode};
-use super::file::{Change, File};
+use super::file::{Change, File, PAGE_BYTES};
 use super::{Kernel, MachineId, Result};
 
 pub(crate) struct OpenFile {
@@ -69,6 +69,10 @@ impl Kernel {
         let at = if open.flags & O_APPEND == 0 { offset.unwrap_or(open.position) } else { content.length() };
         let growth = content.growth(at, bytes.len());
         if let Err(full) = disk.check_room(growth) {
+            // Linux writes a part that fits, and refuses the next call.
+            if bytes.len() > PAGE_BYTES {
+                return self.write_file(object, offset, &bytes[..PAGE_BYTES]);
+            }
             disk.failed_writes += 1;
             self.count("disk: write to a full disk");
             return Err(full);
