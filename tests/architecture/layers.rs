@@ -22,7 +22,7 @@ pub(crate) const BROKER: &[(&str, &str)] = &[
         "admin broker tiering security hooks replication group transaction partition metadata chunk peer log config codec \
          bucket own_problems blocking ids",
     ),
-    ("admin", "broker quotas security metadata log peer group transaction config codec own_problems ids"),
+    ("admin", "broker quotas security metadata log peer group transaction config own_problems ids"),
     // The struct for request handlers. The modules below get only the parts that they use.
     (
         "broker",
