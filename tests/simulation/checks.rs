@@ -84,7 +84,7 @@ pub(crate) fn after_round(world: &World) {
     });
 }
 
-/// What `status` says about the settings of a seed, or about a fault that is over.
+/// The problems that `status` may still show after the faults have ended.
 const EXPECTED_PROBLEMS: [&str; 1] = ["the last backup has failed"];
 
 fn describe(failure: Failure) -> String {

@@ -1,4 +1,4 @@
-//! What the clients were told. The checks compare it with the topics.
+//! The answers that the clients have got. The checks compare them with the topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +16,7 @@ pub(crate) const PAYMENTS: &str = "payments";
 pub(crate) struct History {
     /// The acknowledged batches of each idempotent producer and partition, in their order.
     pub(crate) acknowledged: Vec<Acknowledged>,
-    /// What the readers have got, by its offset.
+    /// The records that the readers have fetched, by their offsets.
     pub(crate) seen: BTreeMap<Partition, BTreeMap<i64, Record>>,
     /// By their numbers.
     pub(crate) transactions: Vec<Transaction>,

@@ -1,4 +1,4 @@
-//! What an administrator does during the faults. Any request may fail, and none may change a result.
+//! The requests of an administrator during the faults. None may change a result.
 
 use std::thread::{park_timeout, sleep};
 use std::time::Duration;

@@ -52,7 +52,7 @@ enum Arguments {
     Seed { seed: u64, log: String },
 }
 
-/// What the process of a seed prints at its end.
+/// The outcome of a seed, which its process prints at its end.
 #[derive(Serialize, Deserialize, Default)]
 pub(crate) struct Report {
     pub(crate) failure: Option<String>,

@@ -1,4 +1,4 @@
-//! What a seed chooses before the start. Each feature and each kind of fault is off in many seeds, so that the others
+//! The settings that a seed chooses. Each feature and each kind of fault is off in many seeds, so that the others
 //! meet more often.
 
 use std::time::Duration;

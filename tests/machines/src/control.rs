@@ -1,4 +1,4 @@
-//! What a test does with a simulation: it starts threads on machines, and causes faults.
+//! Lets a test start threads on simulated machines, and cause faults.
 
 use std::collections::BTreeMap;
 use std::hash::Hasher as _;
@@ -17,7 +17,7 @@ use crate::kernel::threads::Timing;
 use crate::kernel::{Kernel, MachineId};
 use crate::turns::{self, CALLER, Caller, caller, with};
 
-/// What has happened in a simulation so far.
+/// The hash and the counters of a simulation so far.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Summary {
     /// A hash of all messages and writes, with their times.

@@ -11,7 +11,7 @@ use super::{is_simulated, length, on, set_errno, status};
 use crate::kernel::Result;
 use crate::turns::with;
 
-/// What `opendir` returns to a simulated thread.
+/// An open directory, which `opendir` returns to a simulated thread.
 struct Listing {
     descriptor: c_int,
     /// In a random order.

@@ -28,7 +28,7 @@ pub struct Timing {
     pub stall_max: Duration,
 }
 
-/// What a thread waits for.
+/// The event that a thread waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Wait {
     Time,
