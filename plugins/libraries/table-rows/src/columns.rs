@@ -16,6 +16,11 @@ pub const FOUND_HEADER: &str = "__by.found";
 pub const AS_TEXT: &[u8] = b"text";
 /// The row lacks the field that a stage has made the key of.
 pub const IN_DOUBT: &[u8] = b"doubt";
+/// Says how to read a key like `"x"` or `{"k":7}` in a table that a stage writes: [`AS_TEXT`] or [`AS_JSON`]. A tombstone has
+/// no row that shows this, so it deletes the row with its bytes in both readings.
+pub const READING_HEADER: &str = "__by.reading";
+/// A producer has written the key, and means the value in it.
+pub const AS_JSON: &[u8] = b"json";
 
 /// Returns the JSON of each value of a key that is an array.
 pub fn values_of(key: &[u8]) -> Option<Vec<&str>> {

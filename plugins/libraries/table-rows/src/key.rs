@@ -20,6 +20,15 @@ pub fn plain_key(key: &[u8], keeps_names: bool) -> Result<Vec<u8>> {
     }
 }
 
+/// Returns the key that all readings of a key lead to: `x` for `"\"x\""`, which is the JSON of the text `"x"`.
+pub fn plainest_key(key: &[u8], keeps_names: bool) -> Vec<u8> {
+    let mut key = key.to_vec();
+    while let Some(plain) = plain_key(&key, keeps_names).ok().filter(|plain| *plain != key) {
+        key = plain;
+    }
+    key
+}
+
 /// Returns the fields of a key that is an object, in the order in which it has them.
 pub fn names_in_key(key: &[u8]) -> Result<Vec<String>> {
     let Some(json) = key.starts_with(b"{").then(|| json_of(key)).flatten() else { return Ok(Vec::new()) };
@@ -28,6 +37,13 @@ pub fn names_in_key(key: &[u8]) -> Result<Vec<String>> {
         [_, payload] if names == ["schema", "payload"] => names_in_key(payload.as_bytes()),
         _ => Ok(names.into_iter().map(String::from).collect()),
     }
+}
+
+/// True for a key like `{"shop":null}`.
+pub fn has_only_null(key: &[u8]) -> bool {
+    let members = str::from_utf8(key).ok().filter(|key| key.starts_with('{') && key.contains("null"));
+    let members = members.and_then(|key| json_members(key).ok());
+    members.is_some_and(|members| members.map(|(_, value)| value).eq(["null"]))
 }
 
 /// Returns a key that is a JSON object, array or string.

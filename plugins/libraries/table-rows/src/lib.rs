@@ -12,7 +12,9 @@ mod truncates;
 use millstream_sdk::description::{Origin, ROW_HEADER, UNCHANGED};
 use millstream_sdk::prelude::*;
 
-pub use key::{key_of_values, names_in_key, plain_key, prefix_of, unpadded, with_key_parts};
+pub use key::{
+    has_only_null, key_of_values, names_in_key, plain_key, plainest_key, prefix_of, unpadded, with_key_parts,
+};
 pub use made_with::{MadeWith, changed};
 pub use millstream_value::{key_field, twins};
 pub use truncates::Truncates;

@@ -5,13 +5,14 @@
 
 use millstream_sdk::description::{Origin, ROW_HEADER, WRITTEN_HEADER};
 use millstream_sdk::prelude::*;
-use millstream_sdk::{Decimal, Expected, JsonFields, json_members};
+use millstream_sdk::{Decimal, Expected, JsonFields};
 use serde::{Deserialize, Serialize};
-use table_rows::columns::{AS_TEXT, COLUMNS_HEADER, FOUND_HEADER, IN_DOUBT};
+use table_rows::columns::{AS_JSON, AS_TEXT, COLUMNS_HEADER, FOUND_HEADER, IN_DOUBT, READING_HEADER};
 use table_rows::key_field::doubt_about;
 use table_rows::{
     MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, check_same_partition, check_same_table,
-    check_whole, continue_at_once, key_of_values, origin_of, plain_key, prefix_of, unpadded, with_key_parts,
+    check_whole, continue_at_once, has_only_null, key_of_values, origin_of, plain_key, plainest_key,
+    prefix_of, unpadded, with_key_parts,
 };
 
 use crate::config::Plan;
@@ -60,6 +61,9 @@ struct Row {
     /// How a foreign key finds this partner.
     #[serde(default, skip_serializing_if = "Found::is_by_value")]
     found: Found,
+    /// True if the row shows that its key is JSON, so that it replaces one with the plain key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_json: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -127,6 +131,16 @@ impl Tables {
         let table = if self.plan.side_of_record(record)? == self.plan.main { MAIN } else { OTHER };
         let origin = origin_of(record);
         let Some(key) = record.key() else { return self.truncates[table].add(origin, &mut self.timers) };
+        let reading = record.header(READING_HEADER).and_then(|header| header.value);
+        let (is_text, is_json) = (reading == Some(AS_TEXT), reading == Some(AS_JSON));
+        if reading.is_some() {
+            self.end_other_readings(table, record, is_text, out)?;
+            if record.value().is_none() {
+                return Ok(());
+            }
+        }
+        let quoted = is_text.then(|| serde_json::Value::from(String::from_utf8_lossy(key)).to_string());
+        let key = quoted.as_ref().map_or(key, String::as_bytes);
         let key = match (self.by.is_empty(), table) {
             (false, MAIN) => key.to_vec(),
             (false, _) if key.starts_with(b"\0") || str::from_utf8(key).is_err() => {
@@ -146,10 +160,11 @@ impl Tables {
         };
         let old = self.rows[table].get(&key)?;
         // Without a foreign key, only a text that looks like JSON has a spelling. Another spelling is another row.
-        let is_spelt = !self.by.is_empty() || record.header(WRITTEN_HEADER).is_some();
+        let is_spelt = !self.by.is_empty() || is_json || record.header(WRITTEN_HEADER).is_some();
         let spelling = record.key().filter(|written| is_spelt && *written != key);
         let spelling = spelling.map(|written| String::from_utf8(prefix_of(written))).transpose()?;
-        if self.by.is_empty() && old.as_ref().is_some_and(|old| old.spelling != spelling) {
+        let is_another = |old: &Row| old.spelling != spelling && !old.is_json && !is_json;
+        if self.by.is_empty() && old.as_ref().is_some_and(is_another) {
             return Err(Error::stop(
                 "two of its table's keys, like x and \"x\", are one key beside those of a producer: join by a foreign key, \
                  or remove the quotes from the field",
@@ -166,11 +181,41 @@ impl Tables {
                 };
                 let value = Json::new(value)?;
                 check_whole(value.text())?;
-                Some(Row { origin, value, foreign_key, is_number, spelling, found: Found::of(record) })
+                Some(Row {
+                    origin,
+                    value,
+                    foreign_key,
+                    is_number,
+                    spelling,
+                    found: Found::of(record),
+                    is_json,
+                })
             }
             _ => None,
         };
         self.replace(table, &key, row, (record, record.timestamp()), out)
+    }
+
+    /// Deletes the row that has the bytes of a record's key in the [reading](READING_HEADER) that the record has not.
+    fn end_other_readings(
+        &mut self,
+        table: usize,
+        record: &Record<'_>,
+        is_text: bool,
+        out: &mut Output<'_>,
+    ) -> Result<()> {
+        let written = record.key().unwrap_or_default();
+        let plain = plain_key(written, self.by.is_empty()).unwrap_or_else(|_| written.to_vec());
+        for (key, is_own) in [(written, is_text), (&plain[..], !is_text)] {
+            let spelling = (key != written).then(|| prefix_of(written));
+            let has_bytes = |old: &Row| old.spelling.as_ref().map(String::as_bytes) == spelling.as_deref();
+            let is_replaced = record.value().is_some() && (is_own || plain == written);
+            if !is_replaced && let Some(old) = self.rows[table].get(key)?.filter(has_bytes) {
+                check_same_partition(&old.origin, &origin_of(record))?;
+                self.replace(table, key, None, (record, record.timestamp()), out)?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns `None` if a part of it is null or missing, and true if it is a number.
@@ -330,18 +375,8 @@ impl Tables {
 
 /// Returns the prefix that a foreign key shares with all keys that it can refer to.
 fn shared_prefix(key: &[u8]) -> Vec<u8> {
-    let mut key = key.to_vec();
-    while let Some(plain) = plain_key(&key, false).ok().filter(|plain| *plain != key) {
-        key = plain;
-    }
+    let key = plainest_key(key, false);
     prefix_of(unpadded(&key).map_or(&key, str::as_bytes))
-}
-
-/// True for a key like `{"shop":null}`.
-fn has_only_null(key: &[u8]) -> bool {
-    let members = str::from_utf8(key).ok().filter(|key| key.starts_with('{') && key.contains("null"));
-    let members = members.and_then(|key| json_members(key).ok());
-    members.is_some_and(|members| members.map(|(_, value)| value).eq(["null"]))
 }
 
 /// True if a key begins with a zero and a number that a schema registry can have given out. So do 64-bit integers.

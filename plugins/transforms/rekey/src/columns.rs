@@ -6,8 +6,8 @@ use millstream_sdk::description::KEY_FIELDS_HEADER;
 use millstream_sdk::json_members;
 use millstream_sdk::prelude::*;
 use millstream_value::key::places_by_name;
-use millstream_value::key_field::KeyField;
-use record_identity::canonical;
+use millstream_value::key_field::{KeyField, doubt_about};
+use record_identity::{canonical, ignores_quotes};
 use serde::Deserialize;
 use serde_json::Value;
 use table_rows::columns::{places_of_listed, places_of_namesakes, places_of_selected, values_of};
@@ -53,7 +53,7 @@ struct Found<'k> {
 }
 
 impl Columns {
-    /// True if a key that looks like JSON is the text of a single field, like `"x"` with its quotes.
+    /// True if a key that looks like JSON may be the text of a single field, like `"x"` with its quotes.
     pub(crate) fn is_text(&self, record: &Record<'_>, key: &[u8]) -> bool {
         let is_bare = |key: &Key| key.names.len() == 1 && matches!(key.form, Form::Listed | Form::Array);
         let has_scalars = || self.topics.values().any(|key| is_bare(key) && key.has_scalars);
@@ -67,30 +67,42 @@ impl Columns {
         self.knows_all
     }
 
-    /// Returns what a row shows about its key, if a stage has made that of one field, and a foreign key could misread it.
-    pub(crate) fn field_of_key(&self, record: &Record<'_>, key: &[u8]) -> Result<Option<KeyField>> {
+    /// Returns the field of which a stage makes the keys of a record's topic.
+    fn key_field(&self, record: &Record<'_>) -> Option<&str> {
         let known =
             self.topics.get(record.topic()).filter(|of| matches!(of.form, Form::Array | Form::Object));
-        let (Some([field]), Some(row)) = (known.map(|of| &of.names[..]), record.value()) else {
-            return Ok(None);
-        };
+        match &known?.names[..] {
+            [field] => Some(field),
+            _ => None,
+        }
+    }
+
+    /// Returns what a row shows about its key, if a stage has made that of one field, and another field could misread it.
+    pub(crate) fn field_of_key(&self, record: &Record<'_>, key: &[u8]) -> Result<Option<KeyField>> {
+        let Some((field, row)) = self.key_field(record).zip(record.value()) else { return Ok(None) };
         // The plain key of a number in an object has its shortest form.
         let is_padded = key.contains(&b'.') && unpadded(&plain_key(key, false)?).is_some();
         Ok((key == b"null" || is_padded).then(|| KeyField::of(key, row, field)))
     }
 
-    /// Rejects a row whose key [is taken for a text](Self::is_text), although its field shows that the key is JSON.
-    pub(crate) fn check_text(&self, record: &Record<'_>, key: &[u8]) -> Result<()> {
-        let Some((known, row)) = self.topics.get(record.topic()).zip(record.value()) else { return Ok(()) };
-        match KeyField::of(key, row, &known.names[0]) {
-            KeyField::Text(text) if text.as_bytes() == key => Ok(()),
-            KeyField::Unknown => Ok(()),
-            _ => Err(Error::reject(format!(
-                "its key {} is JSON, and the stage that writes its table makes plain keys: let the producer do the same, \
-                 or give it another topic",
-                String::from_iter(String::from_utf8_lossy(key).chars().take(100))
-            ))),
+    /// Says if a key that [may be a text](Self::is_text) is JSON, which a producer has written to a stage's table. Returns
+    /// `None` if the row does not show that. The second edition stops then.
+    pub(crate) fn is_json(&self, record: &Record<'_>, key: &[u8]) -> Result<Option<bool>> {
+        let Some((field, row)) = self.key_field(record).zip(record.value()) else { return Ok(Some(false)) };
+        match KeyField::of(key, row, field) {
+            KeyField::Text(text) if text.as_bytes() == key => Ok(Some(false)),
+            KeyField::Unknown if names_in_key(key)? == [field] => Ok(Some(true)),
+            // No other key has a second reading.
+            KeyField::Unknown if plain_key(key, true)? == key || key.starts_with(b"[") => Ok(Some(false)),
+            KeyField::Unknown if ignores_quotes() => Err(Error::stop(doubt_about(key))),
+            KeyField::Unknown => Ok(None),
+            _ => Ok(Some(true)),
         }
+    }
+
+    /// True if the keys that are compared have one column.
+    pub(crate) fn has_one_column(&self) -> bool {
+        self.common.as_ref().is_some_and(|common| common.names.len() == 1)
     }
 
     pub(crate) fn has_foreign_key(&self) -> bool {

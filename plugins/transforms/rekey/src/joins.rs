@@ -4,11 +4,12 @@ use millstream_sdk::RecordBuilder;
 use millstream_sdk::description::{NUMBER_HEADER, WRITTEN_HEADER};
 use millstream_sdk::prelude::*;
 use millstream_value::key::number_in;
-use millstream_value::key_field::KeyField;
+use millstream_value::key_field::{KeyField, doubt_about};
 use record_identity::ignores_quotes;
-use serde_json::Value;
-use table_rows::columns::{AS_TEXT, COLUMNS_HEADER, FOUND_HEADER, IN_DOUBT, SELECTED_HEADER};
-use table_rows::{plain_key, shuffle};
+use table_rows::columns::{
+    AS_JSON, AS_TEXT, COLUMNS_HEADER, FOUND_HEADER, IN_DOUBT, READING_HEADER, SELECTED_HEADER,
+};
+use table_rows::{has_only_null, plain_key, plainest_key, shuffle};
 
 use crate::columns::Columns;
 
@@ -29,12 +30,24 @@ pub(crate) fn event<'o, 'r>(
     key_type: KeyType,
     mut output: RecordBuilder<'o, 'r>,
 ) -> Result<RecordBuilder<'o, 'r>> {
-    let mut keeps_order = true;
+    let (mut keeps_order, mut is_null) = (true, has_only_null(key));
     let plain = match columns {
         None => plain_key(key, true)?,
         Some(columns) => {
             columns.check_twin(record, key)?;
             let is_text = columns.knows_all() && columns.is_text(record, key);
+            let field = match key_type {
+                KeyType::Other => columns.field_of_key(record, key)?,
+                KeyType::Untold | KeyType::Number => None,
+            };
+            if field == Some(KeyField::Unknown) && ignores_quotes() {
+                return Err(Error::stop(doubt_about(key)));
+            }
+            // The versions of a row would not meet its tombstone, which shows nothing.
+            if field == Some(KeyField::Other) || (is_text && columns.is_json(record, key)? == Some(true)) {
+                return Err(not_plain(key));
+            }
+            is_null = (is_null && !is_text) || field == Some(KeyField::Null);
             let plain = if is_text { key.to_vec() } else { columns.plain(record, key)? };
             let arranged = match columns.arrange(record, &plain) {
                 // The join has no version with such a key to end.
@@ -53,12 +66,22 @@ pub(crate) fn event<'o, 'r>(
     let has_producers = columns.is_none_or(|columns| !columns.knows_all());
     Ok(match key_type {
         KeyType::Number if has_producers => output.header(NUMBER_HEADER, "").key(plain),
+        // No text is spelled like that.
+        KeyType::Other if is_null => output.header(NUMBER_HEADER, key.to_vec()).key(plain),
         // All spellings of a number meet under its shortest one, and the join decides which of them are equal.
         KeyType::Other if let Some(shortest) = shortened(&plain) => {
             output.header(NUMBER_HEADER, plain).key(shortest)
         }
         _ => output.key(plain),
     })
+}
+
+fn not_plain(key: &[u8]) -> Error {
+    Error::reject(format!(
+        "its key {} is not written as the stage that writes its table does it, so a join by time would miss it: name the \
+         field of both inputs in `by`, or give the producer another topic",
+        String::from_iter(String::from_utf8_lossy(key).chars().take(100))
+    ))
 }
 
 /// Returns `1.1` for `1.10`. Returns `None` for a key that is not a number, or has its shortest form already.
@@ -84,16 +107,15 @@ pub(crate) fn row<'o, 'r>(
         return Ok(if is_everywhere { output } else { output.key(plain_key(key, true)?) });
     };
     columns.check_twin(record, key)?;
-    let is_text = columns.is_text(record, key);
-    // The join reads a key as JSON, so a text that looks like JSON gets quotes.
-    let quoted =
-        (is_text && columns.knows_all()).then(|| Value::from(String::from_utf8_lossy(key)).to_string());
-    if quoted.is_some() {
-        columns.check_text(record, key)?;
+    let may_be_text = columns.is_text(record, key);
+    let mut is_text = false;
+    if may_be_text && columns.knows_all() {
+        // In doubt, a foreign key finds JSON by its bytes, too.
+        is_text = !columns.is_json(record, key)?.unwrap_or(is_everywhere);
+        output = output.header(READING_HEADER, if is_text { AS_TEXT } else { AS_JSON });
     }
-    let row = quoted.as_ref().map_or(key, String::as_bytes);
     if columns.has_foreign_key() {
-        let names = if is_everywhere { columns.names_of(record, row)? } else { Vec::new() };
+        let names = if is_everywhere && !is_text { columns.names_of(record, key)? } else { Vec::new() };
         output = output.header(COLUMNS_HEADER, serde_json::to_vec(&names)?);
         if let Some(selected) =
             columns.selected(record).filter(|selected| is_everywhere && *selected != names)
@@ -109,10 +131,13 @@ pub(crate) fn row<'o, 'r>(
             _ => {}
         }
         // No foreign key refers to the group null.
-        return Ok(shuffle::output(record, Some(row), exists && field != Some(KeyField::Null), output));
+        return Ok(shuffle::output(record, Some(key), exists && field != Some(KeyField::Null), output));
     }
-    let plain = plain_key(row, true)?;
-    if is_text && plain != key {
+    if columns.knows_all() && columns.has_one_column() {
+        return Ok(shuffle::output(record, Some(key), exists, output).key(plainest_key(key, true)));
+    }
+    let plain = plain_key(key, true)?;
+    if may_be_text && plain != key {
         output = output.header(WRITTEN_HEADER, key);
     }
     let arranged = match columns.arrange(record, &plain) {
@@ -120,6 +145,6 @@ pub(crate) fn row<'o, 'r>(
         Err(_) if !exists => None,
         arranged => arranged?,
     };
-    let output = shuffle::output(record, Some(arranged.as_deref().unwrap_or(row)), exists, output);
+    let output = shuffle::output(record, Some(arranged.as_deref().unwrap_or(key)), exists, output);
     Ok(output.key(arranged.unwrap_or(plain)))
 }

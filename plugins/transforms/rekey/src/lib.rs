@@ -33,14 +33,14 @@ use millstream_sdk::{FieldPath, JsonFields, RecordBuilder};
 use millstream_value::key::number_in;
 use record_identity::{By as Paths, Identity, Missing, key_of_value, key_part};
 use serde::Deserialize;
-use table_rows::columns::{COLUMNS_HEADER, FOUND_HEADER, SELECTED_HEADER};
+use table_rows::columns::{COLUMNS_HEADER, FOUND_HEADER, READING_HEADER, SELECTED_HEADER};
 use table_rows::shuffle::{Change, Envelopes, KEY_HEADER};
 use table_rows::twins;
 
 /// Stands for the record's own key in the place of a field.
 const OWN_KEY: &str = "$key";
 /// In a repartition topic, these headers give a record's key, source and originals, and mark a row. So no producer may set them.
-const HOST_HEADERS: [&str; 9] = [
+const HOST_HEADERS: [&str; 10] = [
     KEY_HEADER,
     "__by.source",
     "__by",
@@ -48,6 +48,7 @@ const HOST_HEADERS: [&str; 9] = [
     COLUMNS_HEADER,
     SELECTED_HEADER,
     FOUND_HEADER,
+    READING_HEADER,
     WRITTEN_HEADER,
     NUMBER_HEADER,
 ];
