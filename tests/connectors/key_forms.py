@@ -413,30 +413,72 @@ def test_a_producer_may_write_to_the_table_of_a_stage(node):
     seeded = [('{"k":7}', {"k": 7}), ('"EUR"', {"k": "EUR"}), ("1.50", {"k": 1.5})]
     for edition in (1, 2):
         name, readers = f"both{edition}", readers_of("totals")
-        apply(node, name, {"totals": totals("k")} | readers, {"@later": TABLE, "@totals": TABLE}, edition=edition)
+        stages = {"totals": totals("k"), "others": totals("k") | {"from": "@later"}, "keys": join("totals", "others")}
+        # The producer has another partitioner than the totals.
+        apply(node, name, stages | readers, {"@later": TABLE, "@totals": TABLE | {"partitions": 1}}, edition=edition)
         send(node, f"{name}.totals", seeded)
-        send(node, f"{name}.later", enumerate({"n": n} | row for n, (_, row) in enumerate(seeded)))
-        for reader in ("config_totals", "stage_totals"):
-            until_equal(lambda of=f"{name}.{reader}": found_groups(node, of), {0: [7], 1: ["EUR"], 2: [1.5]}, reader)
-        expect_stop(node, "the stage that writes its table makes plain keys")
+        send(node, f"{name}.in", [(0, {"k": '"x"', "total": 1}), (1, {"k": "x", "total": 1})])
+        node.run("pipeline", "flush", name)
+        groups = [7, "EUR", 1.5, '"x"', "x"]
+        send(node, f"{name}.later", enumerate({"n": n, "k": k, "total": 1} for n, k in enumerate(groups)))
+
+        def by_key(topic=f"{name}.keys"):
+            return {key: (row["a"]["k"], row["b"]["k"]) for key, row in rows(node, topic).items()}
+
+        expected = {n: [k] for n, k in enumerate(groups)}
+        for reader in readers:
+            until_equal(lambda of=f"{name}.{reader}": found_groups(node, of), expected, reader)
+        until_equal(by_key, {str(k): (k, k) for k in groups if k != 1.5}, "the join by key")
+        # A tombstone does not show if its key is JSON.
+        send(node, f"{name}.totals", [('{"k":7}', None), ('"x"', None)])
+        left = expected | {0: None, 3: None}
+        until_equal(lambda of=f"{name}.foreign_totals": found_groups(node, of), left, "the foreign key")
+        until_equal(by_key, {k: (k, k) for k in ("EUR", "x")}, "the join by key")
         node.run("pipeline", "delete", name)
 
 
 @not_in_gate
-def test_a_reader_stops_if_its_table_gets_a_writer_later(node):
+def test_a_join_by_time_pairs_no_text_with_the_group_null(node):
+    writers = {"totals": totals("k"), "query": {"sql": 'SELECT k, count(*) AS n FROM "@in" GROUP BY k'}}
+    topics = {"@in": EVENTS | {"columns": "k text, total int"}, "@later": EVENTS, "@totals": TABLE, "@query": TABLE}
+    readers = {}
+    for table in writers:
+        readers[f"within_{table}"] = by_time("later", table, ("k", "$key"), within="1h", unmatched="a")
+        readers[f"as_of_{table}"] = by_time("later", table, ("k", "$key"), as_of="b", unmatched="a")
+    for edition, group in ((1, None), (2, None), (2, "null")):
+        name = f"null{edition}{group}".lower()
+        apply(node, name, writers | readers, topics, edition=edition)
+        send(node, f"{name}.in", enumerate({"k": k, "total": 1} for k in (group, "y")))
+        until_equal(lambda name=name: [len(rows(node, f"{name}.{table}")) for table in writers], [2, 2], "the totals")
+        send(node, f"{name}.later", enumerate({"n": n, "k": k} for n, k in enumerate(("null", "y"))))
+        node.run("pipeline", "flush", name)
+        for reader in readers:
+            equal((reader, {0: group and [group], 1: ["y"]}), (reader, found_groups(node, f"{name}.{reader}")))
+        if group:
+            send(node, f"{name}.totals", [('"EUR"', {"k": "EUR"})])
+            expect_stop(node, "a join by time would miss it")
+        node.run("pipeline", "delete", name)
+
+
+@not_in_gate
+def test_a_reader_learns_the_key_of_a_later_writer(node):
     readers = readers_of("totals")
-    file = pipeline("first", readers, {"@later": TABLE, "@totals": TABLE}, edition=2)
-    node.apply(file)
-    stage = totals("k") | {"from": "first.in", "to": "first.totals"}
-    node.apply({"pipeline": "writer", "edition": 2, "stages": {"totals": stage}})
-    send(node, "first.in", enumerate({"k": k, "total": 1} for k in ("7.0", 8)))
-    node.run("pipeline", "flush", "writer")
-    send(node, "first.later", enumerate({"n": n, "k": k} for n, k in enumerate((7, 8))))
-    expect_stop(node, "or another writer")
-    node.apply(file)
-    for reader in readers:
-        until_equal(lambda of=f"first.{reader}": found_groups(node, of), {0: None, 1: [8]}, reader)
-    node.run("pipeline", "delete", "first")
+    for edition in (1, 2):
+        name = f"first{edition}"
+        file = pipeline(name, readers, {"@later": TABLE, "@totals": TABLE}, edition=edition)
+        node.apply(file)
+        send(node, f"{name}.totals", [('"EUR"', {"k": "EUR"})])
+        send(node, f"{name}.in", enumerate({"k": k, "total": 1} for k in ("7.0", 8, None)))
+        stage = totals("k") | {"from": f"{name}.in", "to": f"{name}.totals"}
+        node.apply({"pipeline": f"writer{edition}", "edition": edition, "stages": {"totals": stage}})
+        node.run("pipeline", "flush", f"writer{edition}")
+        send(node, f"{name}.later", enumerate({"n": n, "k": k} for n, k in enumerate((7, 8, "null", "EUR"))))
+        expected = {0: None, 1: [8], 2: None, 3: ["EUR"]}
+        for reader in readers:
+            until_equal(lambda of=f"{name}.{reader}": found_groups(node, of), expected, reader)
+        send(node, f"{name}.totals", [('"EUR"', None)])
+        until_equal(lambda of=f"{name}.foreign_totals": found_groups(node, of), expected | {3: None}, "a deleted row")
+        node.run("pipeline", "delete", name)
 
 
 def test_a_plugin_before_a_join_gets_the_key_as_it_was_written(node):

@@ -279,13 +279,14 @@ impl Pipelines {
         .await
     }
 
-    /// Writes the document of `spec` after the builds that it ends. The topics of its file must exist.
+    /// Writes the document of `spec` after those of its readers, and of the builds that it ends. The topics of its file must exist.
     async fn put_with_builds(
         &self,
         spec: &PipelineSpec,
         mut document: PipelineDocument,
         basis: Basis,
     ) -> Result<u64, PipelineError> {
+        let basis = self.tell_readers(spec, basis).await?;
         self.checkpoints.keep_version(&document, spec).await;
         // A deploy changes no query.
         if basis.newest.is_some() {

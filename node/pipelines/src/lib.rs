@@ -12,6 +12,7 @@
 //!   columns         finds the columns of the topics that queries read
 //!   declared_schemas  compares the schemas of a file with the registry, and registers them
 //!   plan            says what applying a checked file would change
+//!   key_writers     tells the readers of a table which field a new writer makes its keys of
 //!   trial           passes given records through a stage of a checked file
 //!   proposal        chooses the stages and the checkpoint of a build, and names its losses
 //!   builds          computes states and results again beside the running version, and switches
@@ -66,6 +67,7 @@ pub mod history;
 mod inputs;
 mod inspect;
 mod kafka;
+mod key_writers;
 pub mod no_topics;
 mod offsets;
 mod pauses;

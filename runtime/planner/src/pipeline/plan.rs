@@ -7,6 +7,7 @@
 //!
 //! `apply` stores the plan with the file, so neither an upgrade nor a changed topic plans a running pipeline again.
 
+mod changed_keys;
 mod edge;
 mod facts;
 mod key_columns;
@@ -30,6 +31,7 @@ use millstream_description::{Description, Growth, Kind, Takes, Waits};
 use millstream_sql::{Columns, Query};
 use serde::{Deserialize, Serialize};
 
+pub use self::changed_keys::with_key_writers;
 use self::edge::Edge;
 pub use self::facts::{Cluster, check_description, make_plan};
 use self::key_columns::JoinKey;

@@ -195,9 +195,14 @@ fn check_other_readers(spec: &PipelineSpec, plan: &Plan, cluster: &Cluster<'_>, 
     let fed: Vec<_> =
         cluster.others.iter().filter(|other| spec.feeds(other)).map(|other| &other.name).collect();
     let Some(Ok(planned)) = fed.first().map(|_| spec.with_plan(plan)) else { return };
-    let all = cluster.others.iter().filter(|other| other.name != spec.name).cloned().chain([planned]);
-    for (other, stages) in outdated_stages(all.collect(), &|topic, key| cluster.topics.config_of(topic, key))
-    {
+    let others = cluster.others.iter().filter(|other| other.name != spec.name).cloned();
+    let mut all = Vec::from_iter(others.chain([planned]));
+    for at in 0..all.len() {
+        if let Some(learned) = super::with_key_writers(&all[at], &all) {
+            all[at].plan = Some(learned.into());
+        }
+    }
+    for (other, stages) in outdated_stages(all, &|topic, key| cluster.topics.config_of(topic, key)) {
         for stage in stages.keys().filter(|_| fed.contains(&&other)) {
             let message = format!("{other}/{stage} was planned for another kind of input");
             problems.warning(Place::default(), message, Some(format!("apply pipeline {other} again")));

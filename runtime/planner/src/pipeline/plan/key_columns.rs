@@ -204,15 +204,15 @@ impl JoinKey {
         })
     }
 
-    /// True if a field is compared with a key of one column whose writer is another one than it was planned with.
-    pub(super) fn has_other_writer(&self, planned: Option<&Self>) -> bool {
-        let planned_writer = |topic| planned?.topics.get(topic)?.writer();
+    /// Returns the writer of each key of one column that a field is compared with, and the writer that it was planned with.
+    pub(super) fn writers_beside(
+        &self,
+        planned: Option<&Self>,
+    ) -> impl Iterator<Item = (KeyWriter, Option<KeyWriter>)> {
         let has_field = self.common.is_none() || self.topics.values().any(KeyColumns::is_one_field);
-        has_field
-            && self
-                .topics
-                .iter()
-                .any(|(topic, own)| own.writer().is_some_and(|own| Some(own) != planned_writer(topic)))
+        let planned_writer = move |topic| planned?.topics.get(topic)?.writer();
+        let compared = self.topics.iter().filter(move |_| has_field);
+        compared.filter_map(move |(topic, own)| Some((own.writer()?, planned_writer(topic))))
     }
 
     /// True if a shuffle that was planned with another key, or with none, could pair the wrong rows.

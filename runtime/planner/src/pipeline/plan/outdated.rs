@@ -6,16 +6,15 @@ use std::sync::Arc;
 
 use millstream_base::gather::Gather as _;
 use millstream_description::Takes;
-use millstream_value::key::moved_places;
 
 use super::super::problem::{Problem, Problems, Severity};
 use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
+use super::changed_keys::joins_with_other_keys;
 use super::facts::{TopicConfig, of_cluster};
-use super::key_columns::{join_keys, lookup_keys};
 use super::planner::decide;
 use super::spreading::reordered_since;
 use super::{PartPlan, Plan};
-use crate::stage::{Deletes, KeyNames};
+use crate::stage::Deletes;
 
 #[derive(Debug, Clone)]
 pub struct Outdated {
@@ -83,30 +82,6 @@ pub fn outdated_stages(mut all: Vec<PipelineSpec>, config_of: TopicConfig<'_>) -
         }
     }
     found
-}
-
-/// Returns the joins and lookups that were planned before another pipeline has given an input the key that it has now.
-fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> Vec<String> {
-    let mut plugins = spec.stages.iter().flat_map(StageDefinition::descriptions);
-    let has_join = plugins.any(|plugin| plugin.joins || plugin.joins_tables() || plugin.looks_up.is_some());
-    let Some(plan) = spec.plan.as_ref().filter(|_| has_join) else { return Vec::new() };
-    let unsplit = spec.unsplit();
-    let mut keys = join_keys(&unsplit, &plan.facts, all, &mut Problems::new(""));
-    // The first edition goes on to read the keys of a later writer as a producer's.
-    let checks_writer = spec.edition > 1;
-    keys.retain(|join, now| {
-        let planned = plan.join_key(join);
-        now.is_missed_by(planned) || (checks_writer && now.has_other_writer(planned))
-    });
-    let mut lookups = lookup_keys(&unsplit, &plan.facts, all);
-    let places = |names: &KeyNames| moved_places(&names.table, &names.record);
-    lookups.retain(|part, now| {
-        let is_known = !now.record.is_empty() && !now.table.is_empty();
-        let planned = plan.facts.lookup_keys.get(part).cloned().unwrap_or_default();
-        (is_known && places(now) != places(&planned))
-            || (checks_writer && now.writer.is_some() && now.writer != planned.writer)
-    });
-    keys.into_keys().chain(lookups.into_keys()).collect()
 }
 
 /// Compares the stages as they run with the decisions and the problems of a new plan.

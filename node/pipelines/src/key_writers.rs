@@ -1,0 +1,68 @@
+//! Tells the applied readers of a table which field a new writer makes its keys of.
+
+use std::time::Duration;
+
+use millstream_runtime::pipeline::{PipelineSpec, with_key_writers};
+
+use crate::error::PipelineError;
+use crate::pipelines::Pipelines;
+use crate::stored::document::{Basis, PIPELINE};
+use crate::stored::rebuilds::Rebuild;
+use crate::stored::{applied_specs, read_document};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+impl Pipelines {
+    /// Stores the plans of the pipelines that `writer` changes, and waits until they run. So they read even its first row
+    /// by that field. Returns the basis for the writer's own document.
+    pub(crate) async fn tell_readers(
+        &self,
+        writer: &PipelineSpec,
+        basis: Basis,
+    ) -> Result<Basis, PipelineError> {
+        let Some(mut newest) = basis.newest else { return Ok(basis) };
+        let snapshot = self.node.snapshot();
+        let mut all = applied_specs(&snapshot);
+        all.retain(|other| other.name != writer.name);
+        all.push(writer.clone());
+        // A new document would abort a build. Such a reader stops, and asks for its file.
+        let readers =
+            all.iter().filter(|of| of.name != writer.name && Rebuild::running(&snapshot, &of.name).is_none());
+        let mut told = Vec::new();
+        for reader in readers {
+            let Some(plan) = with_key_writers(reader, &all) else { continue };
+            let (mut document, of_reader) = read_document(&snapshot, &reader.name)?;
+            document.plan = Some(plan.into());
+            let put = self.put_document(&reader.name, &document, Basis { newest: Some(newest), ..of_reader });
+            newest = put.await.map_err(|error| match error {
+                PipelineError::Changed(_) | PipelineError::Overtaken(_) => {
+                    PipelineError::Overtaken(writer.name.clone())
+                }
+                error => error,
+            })?;
+            tracing::info!(
+                pipeline = reader.name,
+                writer = writer.name,
+                "a table of the pipeline has a new writer"
+            );
+            told.push(&reader.name);
+        }
+        for reader in told {
+            tokio::join!(self.queries.run_everywhere(reader), self.until_running_here(reader));
+        }
+        Ok(Basis { newest: Some(newest), ..basis })
+    }
+
+    /// Returns when this node runs no earlier version of a pipeline, or has waited as long as for another node.
+    async fn until_running_here(&self, pipeline: &str) {
+        let version = self.node.snapshot().version(PIPELINE, pipeline);
+        let replaced = async {
+            while self.runner.run_state.running_version(pipeline).is_some_and(|running| running < version) {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        if tokio::time::timeout(self.node.peer_wait_max, replaced).await.is_err() {
+            tracing::warn!(pipeline, "the pipeline has not restarted for the new writer of its table yet");
+        }
+    }
+}

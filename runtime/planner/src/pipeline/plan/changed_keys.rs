@@ -1,0 +1,71 @@
+//! Follows the keys that other pipelines give to the inputs of applied joins and lookups.
+//!
+//! A reader that only lacks the field of a table's key learns it, and continues with its state. That field says only where
+//! a row [shows the type of its key](millstream_value::key_field), so the rows that it has already keep their meaning.
+
+use std::collections::BTreeMap;
+
+use millstream_value::key::moved_places;
+
+use super::super::problem::Problems;
+use super::super::spec::{PipelineSpec, StageDefinition};
+use super::Plan;
+use super::key_columns::{JoinKey, join_keys, lookup_keys};
+use crate::stage::KeyNames;
+
+/// The keys that a new plan of an applied pipeline would have, by the names of its parts.
+struct PresentKeys<'a> {
+    plan: &'a Plan,
+    joins: BTreeMap<String, JoinKey>,
+    lookups: BTreeMap<String, KeyNames>,
+}
+
+impl<'a> PresentKeys<'a> {
+    fn of(spec: &'a PipelineSpec, all: &[PipelineSpec]) -> Option<Self> {
+        let mut plugins = spec.stages.iter().flat_map(StageDefinition::descriptions);
+        let has_join =
+            plugins.any(|plugin| plugin.joins || plugin.joins_tables() || plugin.looks_up.is_some());
+        let plan = spec.plan.as_ref().filter(|_| has_join)?;
+        let unsplit = spec.unsplit();
+        let joins = join_keys(&unsplit, &plan.facts, all, &mut Problems::new(""));
+        Some(Self { plan, joins, lookups: lookup_keys(&unsplit, &plan.facts, all) })
+    }
+}
+
+/// Returns the plan of an applied pipeline with the fields of which `all` pipelines make the keys of its tables. Returns
+/// `None` if it has them already.
+pub fn with_key_writers(spec: &PipelineSpec, all: &[PipelineSpec]) -> Option<Plan> {
+    let PresentKeys { plan, joins, lookups } = PresentKeys::of(spec, all)?;
+    let mut learned = plan.clone();
+    for (join, now) in joins {
+        let planned = plan.join_key(&join);
+        if now.writers_beside(planned).any(|(now, planned)| Some(now) != planned)
+            && !now.is_missed_by(planned)
+        {
+            learned.facts.join_keys.insert(join, now);
+        }
+    }
+    for (part, now) in lookups.into_iter().filter(|(_, now)| now.writer.is_some()) {
+        learned.facts.lookup_keys.entry(part).or_default().writer = now.writer;
+    }
+    (learned != *plan).then_some(learned)
+}
+
+/// Returns the joins and lookups that were planned before another pipeline has given an input the key that it has now.
+pub(super) fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> Vec<String> {
+    let Some(PresentKeys { plan, mut joins, mut lookups }) = PresentKeys::of(spec, all) else {
+        return Vec::new();
+    };
+    // A reader learns a new field before its writer has it. Another field is no evidence, so only a missing one stops it.
+    joins.retain(|join, now| {
+        let planned = plan.join_key(join);
+        now.is_missed_by(planned) || now.writers_beside(planned).any(|(_, planned)| planned.is_none())
+    });
+    let places = |names: &KeyNames| moved_places(&names.table, &names.record);
+    lookups.retain(|part, now| {
+        let is_known = !now.record.is_empty() && !now.table.is_empty();
+        let planned = plan.facts.lookup_keys.get(part).cloned().unwrap_or_default();
+        (is_known && places(now) != places(&planned)) || (now.writer.is_some() && planned.writer.is_none())
+    });
+    joins.into_keys().chain(lookups.into_keys()).collect()
+}
