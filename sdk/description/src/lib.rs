@@ -30,6 +30,8 @@ pub const ORDER_HEADER: &str = "__order";
 /// Tells a lookup or a join what a stage's `by` has made the key of. It is empty for a number, which equals each of its
 /// spellings. For a text like `1.10`, it has that text, which equals only itself.
 pub const NUMBER_HEADER: &str = "__by.number";
+/// Tells a join what the row of a stage's table shows about a key like `1.10` or `null`: `text` or `doubt`.
+pub const FOUND_HEADER: &str = "__by.found";
 /// The key that a record had before the shuffle of a join gave it its plain key.
 pub const WRITTEN_HEADER: &str = "__by.written";
 /// The JSON that stands for a large value that an UPDATE has left alone.

@@ -10,12 +10,12 @@ use serde_json::value::RawValue;
 pub const COLUMNS_HEADER: &str = "__by.columns";
 /// The same names in the order in which a query selects them. Its keys have them in the order of its input.
 pub const SELECTED_HEADER: &str = "__by.selected";
-/// Says what a referenced row shows about a key like `1.10` or `null`. It is [`AS_TEXT`] or [`IN_DOUBT`].
-pub const FOUND_HEADER: &str = "__by.found";
-/// The key is made of a text.
+/// In [`FOUND_HEADER`](millstream_sdk::description::FOUND_HEADER): the key is made of a text.
 pub const AS_TEXT: &[u8] = b"text";
 /// The row lacks the field that a stage has made the key of.
 pub const IN_DOUBT: &[u8] = b"doubt";
+/// The same in the first edition, for a key like `"x"`. The text x finds it if no row has that key.
+pub const MAY_BE_JSON: &[u8] = b"quotes";
 /// Says how to read a key like `"x"` or `{"k":7}` in a table that a stage writes: [`AS_TEXT`] or [`AS_JSON`]. A tombstone has
 /// no row that shows this, so it deletes the row with its bytes in both readings.
 pub const READING_HEADER: &str = "__by.reading";

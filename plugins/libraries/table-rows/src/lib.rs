@@ -17,6 +17,7 @@ pub use key::{
 };
 pub use made_with::{MadeWith, changed};
 pub use millstream_value::{key_field, twins};
+pub use record_identity::ignores_quotes;
 pub use truncates::Truncates;
 
 /// The key of the timer for work that is too much for one call. A call gets it only once.

@@ -181,7 +181,7 @@ impl AsOf {
         let earlier = self.versions.range(version_key(prefix, at), [prefix, b"!"].concat())?;
         let Some((key, stored)) = earlier.expecting(1).next().transpose()? else { return Ok(None) };
         let (written, value) = Written::split(&stored);
-        let is_partner = own.equals(written) && value != DELETED.as_bytes();
+        let is_partner = value != DELETED.as_bytes() && own.equals(written)?;
         Ok(is_partner.then(|| (key[prefix.len()..].to_vec(), value.to_vec())))
     }
 }

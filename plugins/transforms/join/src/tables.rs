@@ -3,16 +3,16 @@
 //! A result has the key of its row in the main table, and that key decides its partition. So only one task ever writes it,
 //! even if its foreign key changes. For that, each partition has all rows of a table that a foreign key refers to.
 
-use millstream_sdk::description::{Origin, ROW_HEADER, WRITTEN_HEADER};
+use millstream_sdk::description::{FOUND_HEADER, Origin, ROW_HEADER, WRITTEN_HEADER};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, Expected, JsonFields};
 use serde::{Deserialize, Serialize};
-use table_rows::columns::{AS_JSON, AS_TEXT, COLUMNS_HEADER, FOUND_HEADER, IN_DOUBT, READING_HEADER};
+use table_rows::columns::{AS_JSON, AS_TEXT, COLUMNS_HEADER, IN_DOUBT, MAY_BE_JSON, READING_HEADER};
 use table_rows::key_field::doubt_about;
 use table_rows::{
     MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, check_same_partition, check_same_table,
-    check_whole, continue_at_once, has_only_null, key_of_values, origin_of, plain_key, plainest_key,
-    prefix_of, unpadded, with_key_parts,
+    check_whole, continue_at_once, has_only_null, ignores_quotes, key_of_values, origin_of, plain_key,
+    plainest_key, prefix_of, unpadded, with_key_parts,
 };
 
 use crate::config::Plan;
@@ -76,6 +76,8 @@ enum Found {
     AsText,
     /// Its row does not show if its key is made of a text.
     InDoubt,
+    /// The same in the first edition, for a key with quotes.
+    MayBeJson,
 }
 
 impl Found {
@@ -83,6 +85,7 @@ impl Found {
         match record.header(FOUND_HEADER).and_then(|header| header.value) {
             Some(AS_TEXT) => Self::AsText,
             Some(IN_DOUBT) => Self::InDoubt,
+            Some(MAY_BE_JSON) => Self::MayBeJson,
             _ => Self::ByValue,
         }
     }
@@ -139,8 +142,8 @@ impl Tables {
                 return Ok(());
             }
         }
-        let quoted = is_text.then(|| serde_json::Value::from(String::from_utf8_lossy(key)).to_string());
-        let key = quoted.as_ref().map_or(key, String::as_bytes);
+        let json = is_text.then(|| quoted(key));
+        let key = json.as_ref().map_or(key, String::as_bytes);
         let key = match (self.by.is_empty(), table) {
             (false, MAIN) => key.to_vec(),
             (false, _) if key.starts_with(b"\0") || str::from_utf8(key).is_err() => {
@@ -249,6 +252,11 @@ impl Tables {
             partner => Ok(partner),
         };
         if let Some(partner) = if key == b"null" { unless_in_doubt(key)? } else { partners.get(key)? } {
+            return Ok(Some(partner));
+        }
+        if !ignores_quotes()
+            && let Some(partner @ Row { found: Found::MayBeJson, .. }) = partners.get(quoted(key))?
+        {
             return Ok(Some(partner));
         }
         if row.is_number {
@@ -371,6 +379,11 @@ impl Tables {
         }
         Ok(())
     }
+}
+
+/// Returns the JSON of a text.
+fn quoted(text: &[u8]) -> String {
+    serde_json::Value::from(String::from_utf8_lossy(text)).to_string()
 }
 
 /// Returns the prefix that a foreign key shares with all keys that it can refer to.

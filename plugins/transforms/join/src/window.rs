@@ -178,9 +178,9 @@ impl Window {
             }
             let pair = with_value(pages, partner, |written, other| {
                 let value = || plan.pair(side, held.value.as_ref().as_bytes(), other);
-                own.equals(written).then(|| (own.shared_key(written), value()))
+                own.equals(written).map(|is_equal| is_equal.then(|| (own.shared_key(written), value())))
             })?;
-            let Some((key, pair)) = pair.flatten() else { return Ok(true) };
+            let Some((key, pair)) = pair.transpose()?.flatten() else { return Ok(true) };
             held.matched = true;
             partner.matched = true;
             let output = headers.iter().fold(out.record(cause), |output, (name, value)| match value {

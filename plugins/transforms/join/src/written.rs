@@ -4,18 +4,22 @@
 //! A result has that key if all its records agree on it.
 //!
 //! If one input has the keys of a field and the other those of a producer, the shuffle also gives `1.10` the key `1.1`. The
-//! number 1.1 belongs to both, but the text `1.1` only to the second. Another header says which of the three a record has.
+//! number 1.1 belongs to both, but the text `1.1` only to the second. Another header says which of the three a record has. A
+//! third one marks the row of a stage's table that shows that its key `1.10` is a text, or leaves that in doubt.
 
 use std::borrow::Cow;
 
-use millstream_sdk::description::{NUMBER_HEADER, WRITTEN_HEADER};
-use millstream_sdk::{Record, RecordBuilder};
+use millstream_sdk::description::{FOUND_HEADER, NUMBER_HEADER, WRITTEN_HEADER};
+use millstream_sdk::{Error, Record, RecordBuilder, Result};
+use table_rows::columns::IN_DOUBT;
+use table_rows::key_field::doubt_about;
 
 use crate::text::Reader;
 
-/// These precede the two headers in a stored value. No JSON begins with them.
+/// These precede the headers in a stored value. No JSON begins with them.
 const NUMBER_MARK: u8 = b'#';
 const KEY_MARK: u8 = b'=';
+const FOUND_MARK: u8 = b'?';
 
 /// The form that the key of a record had before the shuffle.
 #[derive(Clone, Copy, Default)]
@@ -23,12 +27,13 @@ pub(crate) struct Written<'a> {
     key: Option<&'a [u8]>,
     /// It is empty for a number.
     number: Option<&'a [u8]>,
+    found: Option<&'a [u8]>,
 }
 
 impl<'a> Written<'a> {
     /// `header` returns the value of a record's header.
     pub(crate) fn new(header: impl Fn(&str) -> Option<&'a [u8]>) -> Self {
-        Self { key: header(WRITTEN_HEADER), number: header(NUMBER_HEADER) }
+        Self { key: header(WRITTEN_HEADER), number: header(NUMBER_HEADER), found: header(FOUND_HEADER) }
     }
 
     pub(crate) fn of(record: &Record<'a>) -> Self {
@@ -45,13 +50,14 @@ impl<'a> Written<'a> {
         let mut text = Reader(stored);
         let number = text.bytes(NUMBER_MARK);
         let key = text.bytes(KEY_MARK);
-        (Self { key, number }, text.0)
+        let found = text.bytes(FOUND_MARK);
+        (Self { key, number, found }, text.0)
     }
 
     /// Returns the text that is stored for a record.
     pub(crate) fn stored(self, value: &str) -> Cow<'_, str> {
         let mut text = String::new();
-        for (mark, header) in [(NUMBER_MARK, self.number), (KEY_MARK, self.key)] {
+        for (mark, header) in [(NUMBER_MARK, self.number), (KEY_MARK, self.key), (FOUND_MARK, self.found)] {
             if let Some(header) = header.and_then(|header| str::from_utf8(header).ok()) {
                 text += &format!("{}{}:{header}", char::from(mark), header.len());
             }
@@ -74,9 +80,16 @@ impl<'a> Written<'a> {
         self.number.is_some_and(<[u8]>::is_empty)
     }
 
-    /// True if two records that the shuffle has given one key belong together.
-    pub(crate) fn equals(self, other: Written<'_>) -> bool {
-        self.is_number() || other.is_number() || self.number == other.number
+    /// True if two records that the shuffle has given one key belong together. Stops the stage if that is in doubt.
+    pub(crate) fn equals(self, other: Written<'_>) -> Result<bool> {
+        let (row, field) = if self.found.is_some() { (self, other) } else { (other, self) };
+        let is_spelled_alike = row.number == field.number;
+        match (row.found, row.spelling()) {
+            (None, _) => Ok(is_spelled_alike || row.is_number() || field.is_number()),
+            (Some(IN_DOUBT), Some(key)) if field.is_number() => Err(Error::stop(doubt_about(key))),
+            (Some(IN_DOUBT), None) => Err(Error::stop(doubt_about(b"null"))),
+            (Some(_), _) => Ok(is_spelled_alike),
+        }
     }
 
     /// Returns the key of a record's result, unless it is that of the shuffle.
@@ -96,8 +109,9 @@ impl<'a> Written<'a> {
         mut output: RecordBuilder<'o, 'r>,
         key: Option<&[u8]>,
     ) -> RecordBuilder<'o, 'r> {
-        if self.key.is_some() || self.number.is_some() {
-            output = output.remove_header(WRITTEN_HEADER).remove_header(NUMBER_HEADER);
+        if self.key.or(self.number).or(self.found).is_some() {
+            output =
+                output.remove_header(WRITTEN_HEADER).remove_header(NUMBER_HEADER).remove_header(FOUND_HEADER);
         }
         key.map(Vec::from).into_iter().fold(output, RecordBuilder::key)
     }

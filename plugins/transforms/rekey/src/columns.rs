@@ -67,10 +67,9 @@ impl Columns {
         self.knows_all
     }
 
-    /// Returns the field of which a stage makes the keys of a record's topic.
+    /// Returns the field of which a stage makes the keys of a record's topic, if the record keeps its own key.
     fn key_field(&self, record: &Record<'_>) -> Option<&str> {
-        let known =
-            self.topics.get(record.topic()).filter(|of| matches!(of.form, Form::Array | Form::Object));
+        let known = self.topics.get(record.topic()).filter(|of| of.form != Form::Beginning);
         match &known?.names[..] {
             [field] => Some(field),
             _ => None,

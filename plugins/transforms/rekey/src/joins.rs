@@ -1,13 +1,13 @@
 //! The keys with which records reach a join.
 
 use millstream_sdk::RecordBuilder;
-use millstream_sdk::description::{NUMBER_HEADER, WRITTEN_HEADER};
+use millstream_sdk::description::{FOUND_HEADER, NUMBER_HEADER, WRITTEN_HEADER};
 use millstream_sdk::prelude::*;
 use millstream_value::key::number_in;
-use millstream_value::key_field::{KeyField, doubt_about};
+use millstream_value::key_field::KeyField;
 use record_identity::ignores_quotes;
 use table_rows::columns::{
-    AS_JSON, AS_TEXT, COLUMNS_HEADER, FOUND_HEADER, IN_DOUBT, READING_HEADER, SELECTED_HEADER,
+    AS_JSON, AS_TEXT, COLUMNS_HEADER, IN_DOUBT, MAY_BE_JSON, READING_HEADER, SELECTED_HEADER,
 };
 use table_rows::{has_only_null, plain_key, plainest_key, shuffle};
 
@@ -26,26 +26,23 @@ pub(crate) enum KeyType {
 /// Gives a record of a join by time the plain form of its key, which is its own or is made of its fields.
 pub(crate) fn event<'o, 'r>(
     columns: Option<&Columns>,
-    (record, key): (&Record<'r>, &[u8]),
+    record: &Record<'r>,
+    (key, is_own): (&[u8], bool),
     key_type: KeyType,
     mut output: RecordBuilder<'o, 'r>,
 ) -> Result<RecordBuilder<'o, 'r>> {
-    let (mut keeps_order, mut is_null) = (true, has_only_null(key));
+    let (mut keeps_order, mut is_null, mut field) = (true, has_only_null(key), None);
     let plain = match columns {
         None => plain_key(key, true)?,
         Some(columns) => {
             columns.check_twin(record, key)?;
             let is_text = columns.knows_all() && columns.is_text(record, key);
-            let field = match key_type {
-                KeyType::Other => columns.field_of_key(record, key)?,
-                KeyType::Untold | KeyType::Number => None,
-            };
-            if field == Some(KeyField::Unknown) && ignores_quotes() {
-                return Err(Error::stop(doubt_about(key)));
-            }
-            // The versions of a row would not meet its tombstone, which shows nothing.
-            if field == Some(KeyField::Other) || (is_text && columns.is_json(record, key)? == Some(true)) {
+            // The versions of such a row would not meet its tombstone, which shows nothing.
+            if is_own && is_text && columns.is_json(record, key)? == Some(true) {
                 return Err(not_plain(key));
+            }
+            if is_own && matches!(key_type, KeyType::Other) {
+                field = columns.field_of_key(record, key)?;
             }
             is_null = (is_null && !is_text) || field == Some(KeyField::Null);
             let plain = if is_text { key.to_vec() } else { columns.plain(record, key)? };
@@ -62,10 +59,14 @@ pub(crate) fn event<'o, 'r>(
     if plain != key && keeps_order && !ignores_quotes() {
         output = output.header(WRITTEN_HEADER, key.to_vec());
     }
-    // Our own stages write each number in its shortest form, so their key `12.0` is a text.
-    let has_producers = columns.is_none_or(|columns| !columns.knows_all());
+    match field {
+        Some(KeyField::Unknown) if ignores_quotes() => output = output.header(FOUND_HEADER, IN_DOUBT),
+        // Release 0.4 compared bytes.
+        Some(KeyField::Text(_) | KeyField::Unknown) => output = output.header(FOUND_HEADER, AS_TEXT),
+        _ => {}
+    }
     Ok(match key_type {
-        KeyType::Number if has_producers => output.header(NUMBER_HEADER, "").key(plain),
+        KeyType::Number => output.header(NUMBER_HEADER, "").key(plain),
         // No text is spelled like that.
         KeyType::Other if is_null => output.header(NUMBER_HEADER, key.to_vec()).key(plain),
         // All spellings of a number meet under its shortest one, and the join decides which of them are equal.
@@ -78,7 +79,7 @@ pub(crate) fn event<'o, 'r>(
 
 fn not_plain(key: &[u8]) -> Error {
     Error::reject(format!(
-        "its key {} is not written as the stage that writes its table does it, so a join by time would miss it: name the \
+        "its key {} is JSON, and the stage that writes its table makes plain keys, so a join by time would miss it: name the \
          field of both inputs in `by`, or give the producer another topic",
         String::from_iter(String::from_utf8_lossy(key).chars().take(100))
     ))
@@ -110,8 +111,12 @@ pub(crate) fn row<'o, 'r>(
     let may_be_text = columns.is_text(record, key);
     let mut is_text = false;
     if may_be_text && columns.knows_all() {
-        // In doubt, a foreign key finds JSON by its bytes, too.
-        is_text = !columns.is_json(record, key)?.unwrap_or(is_everywhere);
+        let is_json = columns.is_json(record, key)?;
+        // A foreign key also finds JSON by its bytes. But `"x"` must not replace the row of x.
+        is_text = !is_json.unwrap_or(is_everywhere && !key.starts_with(b"\""));
+        if is_everywhere && is_text && is_json.is_none() {
+            output = output.header(FOUND_HEADER, MAY_BE_JSON);
+        }
         output = output.header(READING_HEADER, if is_text { AS_TEXT } else { AS_JSON });
     }
     if columns.has_foreign_key() {
@@ -124,7 +129,7 @@ pub(crate) fn row<'o, 'r>(
         }
     }
     if is_everywhere {
-        let field = columns.field_of_key(record, key)?;
+        let field = if is_text { None } else { columns.field_of_key(record, key)? };
         match field {
             Some(KeyField::Text(_)) => output = output.header(FOUND_HEADER, AS_TEXT),
             Some(KeyField::Unknown) if ignores_quotes() => output = output.header(FOUND_HEADER, IN_DOUBT),

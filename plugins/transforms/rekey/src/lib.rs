@@ -26,14 +26,14 @@ use std::collections::BTreeMap;
 use columns::Columns;
 use joins::KeyType;
 use millstream_sdk::description::{
-    CHANGE_HEADER, Description, Keys, NUMBER_HEADER, ROW_HEADER, Reads, WRITTEN_HEADER,
+    CHANGE_HEADER, Description, FOUND_HEADER, Keys, NUMBER_HEADER, ROW_HEADER, Reads, WRITTEN_HEADER,
 };
 use millstream_sdk::prelude::*;
 use millstream_sdk::{FieldPath, JsonFields, RecordBuilder};
 use millstream_value::key::number_in;
 use record_identity::{By as Paths, Identity, Missing, key_of_value, key_part};
 use serde::Deserialize;
-use table_rows::columns::{COLUMNS_HEADER, FOUND_HEADER, READING_HEADER, SELECTED_HEADER};
+use table_rows::columns::{COLUMNS_HEADER, READING_HEADER, SELECTED_HEADER};
 use table_rows::shuffle::{Change, Envelopes, KEY_HEADER};
 use table_rows::twins;
 
@@ -223,7 +223,8 @@ impl Transform for Rekey {
                             _ => KeyType::Other,
                         };
                         if let Some(key) = new.as_ref().map(|new| new.text.as_bytes()).or(record.key()) {
-                            output = joins::event(self.columns.as_ref(), (&record, key), key_type, output)?;
+                            let key = (key, new.is_none());
+                            output = joins::event(self.columns.as_ref(), &record, key, key_type, output)?;
                         }
                         None
                     }

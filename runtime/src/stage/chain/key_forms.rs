@@ -4,7 +4,7 @@
 //! it is a number. A plugin before the join gets the written key. If it keeps that, its output gets the key and the headers
 //! of the shuffle back, whatever the plugin does with headers.
 
-use millstream_description::{NUMBER_HEADER, WRITTEN_HEADER};
+use millstream_description::{FOUND_HEADER, NUMBER_HEADER, WRITTEN_HEADER};
 use millstream_record::Header;
 
 use super::next_input;
@@ -16,13 +16,17 @@ use crate::stage::output::assemble::parsed;
 /// If a record has both, the first one has the key as it was written.
 const NAMES: [&str; 2] = [WRITTEN_HEADER, NUMBER_HEADER];
 
+fn marks() -> impl Iterator<Item = &'static str> {
+    NAMES.into_iter().chain([FOUND_HEADER])
+}
+
 fn is_mark(header: &Header<'_>) -> bool {
-    NAMES.iter().any(|name| header.key == name.as_bytes())
+    marks().any(|name| header.key == name.as_bytes())
 }
 
 /// False if no record has one of the headers. `topic` is the input of the stage.
 pub(super) fn may_have_marks(topic: &str, records: &InputBatch) -> bool {
-    topic.starts_with(REPARTITION_PREFIX) && NAMES.iter().any(|name| records.may_have_header(name))
+    topic.starts_with(REPARTITION_PREFIX) && marks().any(|name| records.may_have_header(name))
 }
 
 /// Returns the records with their keys as they were written.
@@ -48,8 +52,8 @@ pub(super) fn restore(input: &InputBatch, given: &InputBatch, is_lookup: bool, o
         let before = given.fields(&given.records[index]);
         let (key, value, headers) = output.body.map_or(before, |span| parsed(span.of(&out.payload))).fields();
         let keeps_marks = !is_lookup && key == before.key();
-        let marks = shuffled_headers.filter(|header| keeps_marks && is_mark(header));
-        let headers = headers.filter(|header| !is_mark(header)).chain(marks);
+        let kept = shuffled_headers.filter(|header| keeps_marks && is_mark(header));
+        let headers = headers.filter(|header| !is_mark(header)).chain(kept);
         output.body =
             Some(put_body(&mut payload, if keeps_marks { shuffled_key } else { key }, value, headers));
     }
