@@ -454,10 +454,93 @@ def test_a_join_by_time_pairs_no_text_with_the_group_null(node):
         node.run("pipeline", "flush", name)
         for reader in readers:
             equal((reader, {0: group and [group], 1: ["y"]}), (reader, found_groups(node, f"{name}.{reader}")))
-        if group:
+        node.run("pipeline", "delete", name)
+
+
+def timed_readers():
+    return {
+        "within": by_time("later", "totals", ("k", "$key"), within="1h", unmatched="a"),
+        "as_of": by_time("later", "totals", ("k", "$key"), as_of="b", unmatched="a"),
+    }
+
+
+@not_in_gate
+def test_a_join_by_time_reads_a_key_as_its_row_shows_it(node):
+    topics = {"@later": EVENTS, "@totals": TABLE}
+    for name, writer, is_late in (
+        ("summed", totals("k"), False),
+        ("keyed", {"by": "k"}, False),
+        ("late_summed", totals("k"), True),
+        ("late_keyed", {"by": "k"}, True),
+    ):
+        apply(node, name, timed_readers() | ({} if is_late else {"totals": writer}), topics)
+        send(node, f"{name}.totals", [("1.50", {"k": 1.5})])
+        if is_late:
+            stage = writer | {"from": f"{name}.in", "to": f"{name}.totals"}
+            node.apply({"pipeline": f"{name}_writer", "stages": {"totals": stage}})
+        send(node, f"{name}.in", [(0, {"k": "7.0", "total": 1})])
+        until_equal(lambda name=name: len(rows(node, f"{name}.totals")), 2, "the table")
+        send(node, f"{name}.later", enumerate({"n": n, "k": k} for n, k in enumerate((1.5, 7, "7.0"))))
+        node.run("pipeline", "flush", name)
+        for reader in timed_readers():
+            equal((name, {0: [1.5], 1: None, 2: ["7.0"]}), (name, found_groups(node, f"{name}.{reader}")))
+            assert_no_shuffle_headers(node, f"{name}.{reader}")
+        if not is_late:
             send(node, f"{name}.totals", [('"EUR"', {"k": "EUR"})])
             expect_stop(node, "a join by time would miss it")
         node.run("pipeline", "delete", name)
+
+
+@not_in_gate
+def test_a_join_by_time_stops_only_at_a_pair_that_is_in_doubt(node):
+    counts = {"plugins": [totals("k"), builtin("jq", program="{total}")]}
+    for name, reader, doubtful in (("doubt1", "within", "null"), ("doubt2", "as_of", 1.1)):
+        stages = {"totals": counts, reader: timed_readers()[reader]}
+        apply(node, name, stages, {"@later": EVENTS, "@totals": TABLE}, edition=2)
+        send(node, f"{name}.in", enumerate({"k": k, "total": 1} for k in (None, "1.10")))
+        until_equal(lambda name=name: len(rows(node, f"{name}.totals")), 2, "the totals")
+        send(node, f"{name}.later", [(0, {"n": 0, "k": "1.10"})])
+        if reader == "as_of":
+            node.run("pipeline", "flush", name)
+        until_equal(lambda of=f"{name}.{reader}": found_groups(node, of), {0: [None]}, "the text finds its row")
+        send(node, f"{name}.later", [(1, {"n": 1, "k": doubtful})])
+        if reader == "as_of":
+            node.attempt("pipeline", "flush", name)
+        expect_stop(node, "its row does not show which")
+        node.run("pipeline", "delete", name)
+
+
+@not_in_gate
+def test_a_foreign_key_prefers_its_own_group_if_rows_lack_their_field(node):
+    stages = {"totals": {"plugins": [totals("k"), builtin("jq", program="{k2: .k}")]}}
+    stages["foreign"] = join("later", "totals", by={"a": "k"}, unmatched="a")
+    apply(node, "lacking", stages, {"@later": TABLE, "@totals": TABLE})
+    send(node, "lacking.totals", [('"EUR"', {"k2": "EUR"})])
+    send(node, "lacking.in", enumerate({"k": k, "total": 1} for k in ("x", '"x"')))
+    send(node, "lacking.later", enumerate({"k": k} for k in ("x", '"x"', "EUR")))
+
+    def found():
+        return {row["a"]["k"]: row["b"] and row["b"]["k2"] for row in rows(node, "lacking.foreign").values()}
+
+    until_equal(found, {k: k for k in ("x", '"x"', "EUR")}, "the foreign keys")
+    node.run("pipeline", "delete", "lacking")
+
+
+@not_in_gate
+def test_a_reader_continues_when_one_of_two_writers_is_deleted(node):
+    readers = readers_of("totals")
+    query = {"sql": "SELECT k, count(*) AS n FROM \"two.in\" WHERE k = 'y' GROUP BY k"}
+    topics = {"two.in": EVENTS | {"columns": "k text"}, "two.totals": TABLE}
+    for name, writer in (("two_a", {"from": "two.in", "by": "k"}), ("two_b", query)):
+        node.apply({"pipeline": name, "topics": topics, "stages": {"write": writer | {"to": "two.totals"}}})
+    apply(node, "two", readers, {"@later": TABLE, "@totals": TABLE})
+    node.run("pipeline", "delete", "two_b")
+    send(node, "two.in", enumerate({"k": k} for k in ("7.0", "8")))
+    node.run("pipeline", "flush", "two_a")
+    send(node, "two.later", enumerate({"n": n, "k": k} for n, k in enumerate((7, 8))))
+    for reader in readers:
+        until_equal(lambda of=f"two.{reader}": found_groups(node, of), {0: None, 1: ["8"]}, reader)
+    node.run("pipeline", "delete", "two")
 
 
 @not_in_gate

@@ -284,12 +284,12 @@ impl Pipelines {
         &self,
         spec: &PipelineSpec,
         mut document: PipelineDocument,
-        basis: Basis,
+        mut basis: Basis,
     ) -> Result<u64, PipelineError> {
-        let basis = self.tell_readers(spec, basis).await?;
         self.checkpoints.keep_version(&document, spec).await;
-        // A deploy changes no query.
+        // A deploy changes no key and no query.
         if basis.newest.is_some() {
+            basis.newest = self.tell_readers(&spec.name, Some(spec), basis.newest).await?;
             remember_builds(&*self.node.documents, &spec.name, Some(&document)).await?;
             document.query_topics = query_topics(&self.node.snapshot(), spec);
         }

@@ -13,44 +13,43 @@ use crate::stored::{applied_specs, read_document};
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Pipelines {
-    /// Stores the plans of the pipelines that `writer` changes, and waits until they run. So they read even its first row
-    /// by that field. Returns the basis for the writer's own document.
+    /// Stores the plans that change when the pipeline `writer` becomes `after`, and waits until they run. So they read
+    /// even its first row by its field. Takes and returns [`Basis::newest`].
     pub(crate) async fn tell_readers(
         &self,
-        writer: &PipelineSpec,
-        basis: Basis,
-    ) -> Result<Basis, PipelineError> {
-        let Some(mut newest) = basis.newest else { return Ok(basis) };
+        writer: &str,
+        after: Option<&PipelineSpec>,
+        mut newest: Option<u64>,
+    ) -> Result<Option<u64>, PipelineError> {
         let snapshot = self.node.snapshot();
         let mut all = applied_specs(&snapshot);
-        all.retain(|other| other.name != writer.name);
-        all.push(writer.clone());
+        all.retain(|other| other.name != writer);
+        all.extend(after.cloned());
+        // The order decides between several writers of a table.
+        all.sort_by(|one, other| one.name.cmp(&other.name));
         // A new document would abort a build. Such a reader stops, and asks for its file.
         let readers =
-            all.iter().filter(|of| of.name != writer.name && Rebuild::running(&snapshot, &of.name).is_none());
+            all.iter().filter(|of| of.name != writer && Rebuild::running(&snapshot, &of.name).is_none());
         let mut told = Vec::new();
         for reader in readers {
             let Some(plan) = with_key_writers(reader, &all) else { continue };
             let (mut document, of_reader) = read_document(&snapshot, &reader.name)?;
             document.plan = Some(plan.into());
-            let put = self.put_document(&reader.name, &document, Basis { newest: Some(newest), ..of_reader });
-            newest = put.await.map_err(|error| match error {
+            let put = self.put_document(&reader.name, &document, Basis { newest, ..of_reader });
+            let version = put.await.map_err(|error| match error {
                 PipelineError::Changed(_) | PipelineError::Overtaken(_) => {
-                    PipelineError::Overtaken(writer.name.clone())
+                    PipelineError::Overtaken(writer.to_owned())
                 }
                 error => error,
             })?;
-            tracing::info!(
-                pipeline = reader.name,
-                writer = writer.name,
-                "a table of the pipeline has a new writer"
-            );
+            newest = newest.and(Some(version));
+            tracing::info!(pipeline = reader.name, writer, "a table of the pipeline has another writer");
             told.push(&reader.name);
         }
         for reader in told {
             tokio::join!(self.queries.run_everywhere(reader), self.until_running_here(reader));
         }
-        Ok(Basis { newest: Some(newest), ..basis })
+        Ok(newest)
     }
 
     /// Returns when this node runs no earlier version of a pipeline, or has waited as long as for another node.
@@ -62,7 +61,7 @@ impl Pipelines {
             }
         };
         if tokio::time::timeout(self.node.peer_wait_max, replaced).await.is_err() {
-            tracing::warn!(pipeline, "the pipeline has not restarted for the new writer of its table yet");
+            tracing::warn!(pipeline, "the pipeline has not restarted for the other writer of its table yet");
         }
     }
 }

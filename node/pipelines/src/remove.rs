@@ -91,6 +91,7 @@ impl Pipelines {
                 state.checker.note_state_kinds(before, None).await?;
                 state.node.inputs.before_removal(before).await;
             }
+            state.tell_readers(&name, None, None).await?;
             remember_builds(&*state.node.documents, &name, None).await?;
             match make_way(&*state.node.documents, &name).await {
                 // The stages of an unfinished switch are rebuilt if they are applied again.

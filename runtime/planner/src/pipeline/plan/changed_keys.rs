@@ -39,10 +39,8 @@ pub fn with_key_writers(spec: &PipelineSpec, all: &[PipelineSpec]) -> Option<Pla
     let mut learned = plan.clone();
     for (join, now) in joins {
         let planned = plan.join_key(&join);
-        if now.writers_beside(planned).any(|(now, planned)| Some(now) != planned)
-            && !now.is_missed_by(planned)
-        {
-            learned.facts.join_keys.insert(join, now);
+        if now.single_keys(planned).any(|(now, planned)| Some(now) != planned) && !now.is_missed_by(planned) {
+            learned.facts.join_keys.insert(join, now.continuing(planned));
         }
     }
     for (part, now) in lookups.into_iter().filter(|(_, now)| now.writer.is_some()) {
@@ -59,7 +57,7 @@ pub(super) fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -
     // A reader learns a new field before its writer has it. Another field is no evidence, so only a missing one stops it.
     joins.retain(|join, now| {
         let planned = plan.join_key(join);
-        now.is_missed_by(planned) || now.writers_beside(planned).any(|(_, planned)| planned.is_none())
+        now.is_missed_by(planned) || now.single_keys(planned).any(|(_, planned)| planned.is_none())
     });
     let places = |names: &KeyNames| moved_places(&names.table, &names.record);
     lookups.retain(|part, now| {

@@ -204,15 +204,21 @@ impl JoinKey {
         })
     }
 
-    /// Returns the writer of each key of one column that a field is compared with, and the writer that it was planned with.
-    pub(super) fn writers_beside(
-        &self,
-        planned: Option<&Self>,
-    ) -> impl Iterator<Item = (KeyWriter, Option<KeyWriter>)> {
+    /// Returns each key of one column that a field is compared with, beside the key that it was planned with.
+    pub(super) fn single_keys<'a>(
+        &'a self,
+        planned: Option<&'a Self>,
+    ) -> impl Iterator<Item = (&'a KeyColumns, Option<&'a KeyColumns>)> {
         let has_field = self.common.is_none() || self.topics.values().any(KeyColumns::is_one_field);
-        let planned_writer = move |topic| planned?.topics.get(topic)?.writer();
-        let compared = self.topics.iter().filter(move |_| has_field);
-        compared.filter_map(move |(topic, own)| Some((own.writer()?, planned_writer(topic))))
+        let compared = self.topics.iter().filter(move |(_, key)| has_field && key.is_single());
+        compared.map(move |(topic, key)| (key, planned.and_then(|planned| planned.topics.get(topic))))
+    }
+
+    /// Returns this key for a join that continues with its state. The records that a join by time holds have the keys
+    /// that its shuffle gave them, so it goes on to read `"x"` as before.
+    pub(super) fn continuing(self, planned: Option<&Self>) -> Self {
+        let knew_all = self.common.is_none() || planned.is_some_and(|planned| planned.knows_all);
+        Self { knows_all: self.knows_all && knew_all, ..self }
     }
 
     /// True if a shuffle that was planned with another key, or with none, could pair the wrong rows.
@@ -265,6 +271,10 @@ impl KeyColumns {
             query.names.len() == self.names.len() && !self.names.iter().all(has_namesake)
         };
         table.filter(|table| table.form == Form::Object && lacks_namesakes(table)).unwrap_or(self).names
+    }
+
+    fn is_single(&self) -> bool {
+        self.names.len() == 1 && self.form != Form::Beginning
     }
 
     fn is_one_field(&self) -> bool {
@@ -336,14 +346,20 @@ impl<'a> Pipelines<'a> {
     }
 
     fn key_of(&self, topic: &str, steps: usize) -> Option<KeyColumns> {
-        let [writer] = &self.writers(topic)[..] else { return None };
-        self.key_behind(writer, writer.part.plugins.len(), steps)
+        let writers = self.writers(topic);
+        // Branches that meet again and again would multiply the ways.
+        let steps = if writers.len() > 1 { steps + STEPS_MAX / 4 } else { steps };
+        let mut keys = writers.iter().map(|writer| self.key_behind(writer, writer.part.plugins.len(), steps));
+        let first = keys.next()??;
+        // Each row shows if it has the field of the first writer.
+        let is_alike = |key: KeyColumns| first.is_single() && key.is_single() && key.form == first.form;
+        keys.all(|key| key.is_some_and(is_alike)).then_some(first)
     }
 
     /// Returns the key that the records of a part have behind so many of its plugins.
     fn key_behind(&self, writer: &Writer<'_>, plugins: usize, steps: usize) -> Option<KeyColumns> {
         let Writer { part, spec, facts } = writer;
-        if steps == STEPS_MAX {
+        if steps >= STEPS_MAX {
             return None;
         }
         let of_input = |input: &String| self.key_of(input, steps + 1);
