@@ -529,6 +529,7 @@ def test_a_foreign_key_prefers_its_own_group_if_rows_lack_their_field(node):
 @not_in_gate
 def test_a_reader_continues_when_one_of_two_writers_is_deleted(node):
     readers = readers_of("totals")
+    readers["foreign_totals"] |= {"read": "table"}
     query = {"sql": "SELECT k, count(*) AS n FROM \"two.in\" WHERE k = 'y' GROUP BY k"}
     topics = {"two.in": EVENTS | {"columns": "k text"}, "two.totals": TABLE}
     for name, writer in (("two_a", {"from": "two.in", "by": "k"}), ("two_b", query)):
