@@ -565,6 +565,32 @@ def test_a_reader_learns_the_key_of_a_later_writer(node):
         node.run("pipeline", "delete", name)
 
 
+@not_in_gate
+def test_the_order_of_applies_changes_no_result(node):
+    readers = readers_of("totals") | timed_readers()
+    for name, is_deleted in (("order1", False), ("order2", True)):
+        topics = {f"{name}.in": EVENTS, f"{name}.totals": TABLE}
+        stage = totals("k") | {"from": f"{name}.in", "to": f"{name}.totals"}
+        file = pipeline(name, readers, {"@later": TABLE, "@totals": TABLE}, edition=2)
+        if not is_deleted:
+            node.apply(file)
+        node.apply({"pipeline": f"{name}_writer", "edition": 2, "topics": topics, "stages": {"totals": stage}})
+        send(node, f"{name}.in", enumerate({"k": k, "total": 1} for k in ("1.10", None, "A")))
+        node.run("pipeline", "flush", f"{name}_writer")
+        wanted = [(1.1, None), ("null", None), ("1.10", ["1.10"]), ("A", ["A"]), ('"A"', None)]
+        if is_deleted:
+            node.run("pipeline", "delete", f"{name}_writer")
+            node.apply(file)
+            # Producers may have taken the topic over, whose key `"A"` would be JSON.
+            wanted.pop()
+        send(node, f"{name}.later", enumerate({"n": n, "k": k} for n, (k, _) in enumerate(wanted)))
+        node.run("pipeline", "flush", name)
+        for reader in readers:
+            expected = dict(enumerate(group for _, group in wanted))
+            until_equal(lambda of=f"{name}.{reader}": found_groups(node, of), expected, f"{name}.{reader}")
+        node.run("pipeline", "delete", name)
+
+
 def test_a_plugin_before_a_join_gets_the_key_as_it_was_written(node):
     timed = by_time("in", "b", ("k", "$key"))
     plugins = [builtin("jq", program=". + {key: $key}"), {key: timed.pop(key) for key in ("plugin", "config")}]

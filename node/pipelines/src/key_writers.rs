@@ -1,10 +1,14 @@
 //! Tells the applied readers of a table which field a new writer makes its keys of.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use millstream_client::{high_watermarks, retry};
 use millstream_runtime::pipeline::{PipelineSpec, with_key_writers};
 
+use crate::client_ids::RESET_CLIENT_ID;
 use crate::error::PipelineError;
+use crate::offsets::partitions_of;
 use crate::pipelines::Pipelines;
 use crate::stored::document::{Basis, PIPELINE};
 use crate::stored::rebuilds::Rebuild;
@@ -30,9 +34,12 @@ impl Pipelines {
         // A new document would abort a build. Such a reader stops, and asks for its file.
         let readers =
             all.iter().filter(|of| of.name != writer && Rebuild::running(&snapshot, &of.name).is_none());
-        let mut told = Vec::new();
-        for reader in readers {
-            let Some(plan) = with_key_writers(reader, &all) else { continue };
+        let told = Vec::from_iter(
+            readers.filter(|reader| with_key_writers(reader, &all, &BTreeSet::new()).is_some()),
+        );
+        let empty = if told.is_empty() { BTreeSet::new() } else { self.empty_outputs(after).await };
+        for reader in &told {
+            let Some(plan) = with_key_writers(reader, &all, &empty) else { continue };
             let (mut document, of_reader) = read_document(&snapshot, &reader.name)?;
             document.plan = Some(plan.into());
             let put = self.put_document(&reader.name, &document, Basis { newest, ..of_reader });
@@ -44,12 +51,25 @@ impl Pipelines {
             })?;
             newest = newest.and(Some(version));
             tracing::info!(pipeline = reader.name, writer, "a table of the pipeline has another writer");
-            told.push(&reader.name);
         }
         for reader in told {
-            tokio::join!(self.queries.run_everywhere(reader), self.until_running_here(reader));
+            tokio::join!(self.queries.run_everywhere(&reader.name), self.until_running_here(&reader.name));
         }
         Ok(newest)
+    }
+
+    /// Returns the outputs that have never had a record. In doubt, each has had one.
+    async fn empty_outputs(&self, writer: Option<&PipelineSpec>) -> BTreeSet<String> {
+        let stages = writer.iter().flat_map(|writer| &writer.stages);
+        let mut outputs: BTreeSet<String> =
+            stages.flat_map(|stage| &stage.to).map(|(topic, _)| topic.clone()).collect();
+        let (cluster, partitions) =
+            (self.node.cluster(RESET_CLIENT_ID), partitions_of(&self.node.snapshot(), &outputs));
+        let ends = retry(self.node.peer_wait_max, || high_watermarks(&cluster, &partitions)).await;
+        outputs.retain(|topic| {
+            ends.as_ref().is_ok_and(|ends| ends.iter().all(|(of, end)| *of.topic != **topic || *end == 0))
+        });
+        outputs
     }
 
     /// Returns when this node runs no earlier version of a pipeline, or has waited as long as for another node.

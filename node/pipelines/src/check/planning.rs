@@ -71,6 +71,7 @@ impl Checker {
         written.amendable_queries = building.amendable_queries(snapshot, &spec.name);
         written.legacy_parts =
             legacy_parts(spec, snapshot, self.node.peers.cluster_level().current, *building);
+        written.former_keys = History::former_keys(snapshot);
         written.found = super::columns::within_level(&*self.node.peers, spec, found.clone())?;
         self.uploads
             .add_builtins(&written, &mut request.plugins, preview.is_none())

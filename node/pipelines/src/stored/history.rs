@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_api::graph::NodeKind;
 use millstream_runtime::partitioner::Partitioner;
-use millstream_runtime::pipeline::{PipelineSpec, StageDefinition};
+use millstream_runtime::pipeline::{KeyColumns, PipelineSpec, StageDefinition, written_keys};
 use millstream_runtime::stage::REPARTITION_PREFIX;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::{DocumentError, Documents, Snapshot};
 use crate::error::PipelineError;
+use crate::stored::applied_specs;
 use crate::stored::parts::{Ending, Part};
 
 /// The kind of the document. It has the name of the pipeline.
@@ -47,6 +48,9 @@ pub(crate) struct History {
     /// By the id of a topic whose rows a rebuild has deleted, the offsets at which the new rows of its partitions begin.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) cleared: BTreeMap<String, BTreeMap<i32, i64>>,
+    /// By the id of a topic, the key of one column that a removed part has written there.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    keys: BTreeMap<String, KeyColumns>,
 }
 
 impl History {
@@ -64,6 +68,7 @@ impl History {
                 of_other_groups,
                 of_old_builds,
                 cleared,
+                keys,
             } = serde_json::from_slice(document.bytes).unwrap_or_default();
             all.parts.extend(parts);
             all.rewritten.extend(rewritten);
@@ -73,9 +78,20 @@ impl History {
             all.placed_by.extend(placed_by);
             all.of_other_groups.extend(of_other_groups);
             all.of_old_builds.extend(of_old_builds);
+            all.keys.extend(keys);
             cleared.into_iter().for_each(|(id, ends)| all.note_cleared(&id, ends));
         }
         all
+    }
+
+    /// Returns the keys that removed parts have left, by the names of their topics.
+    pub(crate) fn former_keys(snapshot: &Snapshot) -> BTreeMap<String, KeyColumns> {
+        let mut keys = Self::of_all(snapshot).keys;
+        let topics = snapshot.topics();
+        topics
+            .iter()
+            .filter_map(|topic| Some((topic.name.to_string(), keys.remove(&topic.id.to_string())?)))
+            .collect()
     }
 
     /// Returns the offset behind the rows that a rebuild has deleted, or 0.
@@ -114,7 +130,12 @@ pub(crate) async fn remember_parts(
     for part in &mut ended {
         part.ending = Some(Ending::of(part, &snapshot, now_ms));
     }
+    let mut keys = written_keys(before, &applied_specs(&snapshot));
+    keys.retain(|topic, _| ended.iter().any(|part| part.to.contains(topic)));
     let add = |history: &mut History| {
+        history.keys.extend(
+            keys.into_iter().filter_map(|(topic, key)| Some((snapshot.topic(&topic)?.id.to_string(), key))),
+        );
         history.parts.retain(|part| !ended.iter().any(|other| is_same(part, other)));
         history.parts.splice(..0, ended);
     };
@@ -147,6 +168,7 @@ pub(crate) async fn change_history(
     }
     history.placed_by.retain(|id, _| exists.contains(id));
     history.cleared.retain(|id, _| exists.contains(id));
+    history.keys.retain(|id, _| exists.contains(id));
     let bytes = loop {
         let bytes = serde_json::to_vec(&history).expect("names are JSON");
         if bytes.len() <= HISTORY_BYTES_MAX || history.parts.pop().is_none() {

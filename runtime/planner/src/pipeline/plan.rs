@@ -35,6 +35,7 @@ pub use self::changed_keys::with_key_writers;
 use self::edge::Edge;
 pub use self::facts::{Cluster, check_description, make_plan};
 use self::key_columns::JoinKey;
+pub use self::key_columns::{KeyColumns, written_keys};
 pub use self::outdated::{Outdated, OutdatedStages, outdated_stages};
 pub use self::planner::writes;
 pub(super) use self::queries::PlannedQuery;

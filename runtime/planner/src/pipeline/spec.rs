@@ -105,6 +105,8 @@ pub struct PipelineSpec {
     pub amendable_queries: Vec<String>,
     /// Set likewise to the parts that keep [`Rules::Legacy`](super::plan::Rules::Legacy).
     pub legacy_parts: Vec<String>,
+    /// Set likewise to the keys that deleted stages have left in topics.
+    pub former_keys: BTreeMap<String, super::plan::KeyColumns>,
     pub functions: Vec<FunctionSpec>,
     /// The schemas of the topics. Each comes after those that it refers to.
     pub schemas: Vec<SchemaSpec>,
@@ -136,6 +138,7 @@ impl PipelineSpec {
             may_extend_states: false,
             amendable_queries: Vec::new(),
             legacy_parts: Vec::new(),
+            former_keys: BTreeMap::new(),
             functions: Vec::new(),
             schemas: Vec::new(),
             plugins: Vec::new(),

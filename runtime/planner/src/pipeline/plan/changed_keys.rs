@@ -3,7 +3,7 @@
 //! A reader that only lacks the field of a table's key learns it, and continues with its state. That field says only where
 //! a row [shows the type of its key](millstream_value::key_field), so the rows that it has already keep their meaning.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_value::key::moved_places;
 
@@ -33,14 +33,14 @@ impl<'a> PresentKeys<'a> {
 }
 
 /// Returns the plan of an applied pipeline with the fields of which `all` pipelines make the keys of its tables. Returns
-/// `None` if it has them already.
-pub fn with_key_writers(spec: &PipelineSpec, all: &[PipelineSpec]) -> Option<Plan> {
+/// `None` if it has them already. The topics in `empty` have never had a record.
+pub fn with_key_writers(spec: &PipelineSpec, all: &[PipelineSpec], empty: &BTreeSet<String>) -> Option<Plan> {
     let PresentKeys { plan, joins, lookups } = PresentKeys::of(spec, all)?;
     let mut learned = plan.clone();
     for (join, now) in joins {
         let planned = plan.join_key(&join);
-        if now.single_keys(planned).any(|(now, planned)| Some(now) != planned) && !now.is_missed_by(planned) {
-            learned.facts.join_keys.insert(join, now.continuing(planned));
+        if now.single_keys().next().is_some() && !now.is_missed_by(planned) {
+            learned.facts.join_keys.insert(join, now.continuing(planned, empty));
         }
     }
     for (part, now) in lookups.into_iter().filter(|(_, now)| now.writer.is_some()) {
@@ -57,7 +57,7 @@ pub(super) fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -
     // A reader learns a new field before its writer has it. Another field is no evidence, so only a missing one stops it.
     joins.retain(|join, now| {
         let planned = plan.join_key(join);
-        now.is_missed_by(planned) || now.single_keys(planned).any(|(_, planned)| planned.is_none())
+        now.is_missed_by(planned) || now.new_keys(planned).next().is_some()
     });
     let places = |names: &KeyNames| moved_places(&names.table, &names.record);
     lookups.retain(|part, now| {

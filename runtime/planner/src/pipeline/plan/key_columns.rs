@@ -3,7 +3,7 @@
 //! Totals by `[day, shop]` have the key `[2,1]`, and a query writes `{"shop":1,"day":2}`. Beside totals by `[shop, day]`,
 //! both become `[1,2]`. `builtin:rekey` does that with each row; this module chooses the form.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_description::{Description, GroupField, Groups, Keys};
 use millstream_value::key::likeness;
@@ -20,9 +20,10 @@ use crate::stage::{EqualKeys, KeyNames, KeyWriter};
 /// A longer way is a circle, which another check reports.
 const STEPS_MAX: usize = 64;
 
+/// The columns of which a stage makes the keys of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::pipeline) struct KeyColumns {
+pub struct KeyColumns {
     names: Vec<String>,
     form: Form,
     /// True if edition 2 has written `7` in the place of `"7"`.
@@ -80,7 +81,17 @@ pub(super) fn join_keys(
             true => before?.topics.get(topic).cloned(),
             false => pipelines.key_of(topic, 0),
         };
-        let Some(key) = JoinKey::of(part, spec, facts, of_topic) else { continue };
+        let or_former = |topic: &String| of_topic(topic).or_else(|| pipelines.former_key(topic));
+        let key = JoinKey::of(part, spec, facts, or_former).filter(JoinKey::has_field);
+        let Some(mut key) = key.or_else(|| JoinKey::of(part, spec, facts, of_topic)) else { continue };
+        // Producers may have taken over the topic of a deleted stage.
+        if key
+            .topics
+            .keys()
+            .any(|topic| pipelines.writers(topic).is_empty() && part.listed_key(topic).is_none())
+        {
+            key.knows_all &= before.is_some_and(|before| before.knows_all);
+        }
         for (topic, place) in &part.from {
             let both = key.topics.get(topic).zip(key.common.as_ref());
             if let Some((own, common)) = both.filter(|(own, common)| !own.can_match(common)) {
@@ -137,10 +148,23 @@ pub(super) fn lookup_keys(
             Some(record) if table.is_empty() => record.names_for_objects(of_table),
             record => names(record),
         };
+        let writer = writer.or_else(|| pipelines.former_key(topic)?.writer());
         Some((part.name.clone(), KeyNames { record, table, writer }))
             .filter(|(_, names)| *names != KeyNames::default())
     };
     spec.stages.iter().filter(|part| !facts.rules_of(&part.name).is_legacy()).filter_map(of_part).collect()
+}
+
+/// Returns the keys of one column that an applied pipeline writes, by topic. A later plan gets them as its
+/// [`former_keys`](PipelineSpec::former_keys).
+pub fn written_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> BTreeMap<String, KeyColumns> {
+    let Some(plan) = &spec.plan else { return BTreeMap::new() };
+    let (unsplit, foreign) =
+        (spec.unsplit(), Vec::from_iter(all.iter().filter(|other| other.name != spec.name)));
+    let pipelines = Pipelines { own: (&unsplit, &plan.facts), foreign: &foreign };
+    let outputs = unsplit.stages.iter().flat_map(|part| &part.to);
+    let keys = outputs.filter_map(|(topic, _)| Some((topic.clone(), pipelines.key_of(topic, 0)?)));
+    keys.filter(|(_, key)| key.is_single()).collect()
 }
 
 impl Plan {
@@ -204,21 +228,30 @@ impl JoinKey {
         })
     }
 
-    /// Returns each key of one column that a field is compared with, beside the key that it was planned with.
-    pub(super) fn single_keys<'a>(
-        &'a self,
-        planned: Option<&'a Self>,
-    ) -> impl Iterator<Item = (&'a KeyColumns, Option<&'a KeyColumns>)> {
-        let has_field = self.common.is_none() || self.topics.values().any(KeyColumns::is_one_field);
-        let compared = self.topics.iter().filter(move |(_, key)| has_field && key.is_single());
-        compared.map(move |(topic, key)| (key, planned.and_then(|planned| planned.topics.get(topic))))
+    /// True if a field is compared with a key.
+    fn has_field(&self) -> bool {
+        self.common.is_none() || self.topics.values().any(KeyColumns::is_one_field)
     }
 
-    /// Returns this key for a join that continues with its state. The records that a join by time holds have the keys
-    /// that its shuffle gave them, so it goes on to read `"x"` as before.
-    pub(super) fn continuing(self, planned: Option<&Self>) -> Self {
-        let knew_all = self.common.is_none() || planned.is_some_and(|planned| planned.knows_all);
-        Self { knows_all: self.knows_all && knew_all, ..self }
+    /// Returns the topics with a key of one column that a field is compared with.
+    pub(super) fn single_keys(&self) -> impl Iterator<Item = &String> {
+        self.topics.iter().filter(|(_, key)| self.has_field() && key.is_single()).map(|(topic, _)| topic)
+    }
+
+    /// Returns those of them whose key a plan does not know.
+    pub(super) fn new_keys(&self, planned: Option<&Self>) -> impl Iterator<Item = &String> {
+        self.single_keys()
+            .filter(move |topic| planned.is_none_or(|planned| !planned.topics.contains_key(*topic)))
+    }
+
+    /// Returns this key for a join that continues with its state. The rows that a join by time holds have the keys that
+    /// its shuffle gave them. So it goes on to read `"x"` as x, unless the topic with the new key is `empty`.
+    pub(super) fn continuing(self, planned: Option<&Self>, empty: &BTreeSet<String>) -> Self {
+        let new = Vec::from_iter(self.new_keys(planned));
+        let may_know_all = self.common.is_none()
+            || planned.is_some_and(|planned| planned.knows_all)
+            || (!new.is_empty() && new.into_iter().all(|topic| empty.contains(topic)));
+        Self { knows_all: self.knows_all && may_know_all, ..self }
     }
 
     /// True if a shuffle that was planned with another key, or with none, could pair the wrong rows.
@@ -343,6 +376,10 @@ impl<'a> Pipelines<'a> {
             }
         }
         writers
+    }
+
+    fn former_key(&self, topic: &str) -> Option<KeyColumns> {
+        self.own.0.former_keys.get(topic).filter(|_| self.writers(topic).is_empty()).cloned()
     }
 
     fn key_of(&self, topic: &str, steps: usize) -> Option<KeyColumns> {
