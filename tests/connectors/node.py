@@ -8,7 +8,7 @@ import sys
 import tempfile
 from collections.abc import Sequence
 from contextlib import closing
-from http.client import HTTPConnection
+from http.client import HTTPConnection, IncompleteRead
 from pathlib import Path
 from typing import Any
 
@@ -104,7 +104,10 @@ class Node:
             content = None if body is None else json.dumps(body)
             connection.request(method, f"/v1/{route}", content, {"Content-Type": "application/json"})
             answer = connection.getresponse()
-            text = answer.read().decode()
+            try:
+                text = answer.read().decode()
+            except IncompleteRead as error:
+                raise RequestError(answer.status, f"it broke off after {error.partial[-300:]!r}") from error
         if answer.status >= 300:
             raise RequestError(answer.status, text)
         return text

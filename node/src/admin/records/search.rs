@@ -80,26 +80,17 @@ pub(in crate::admin) async fn export(
     let tasks = scan.node.permits.tasks.clone();
     Ok(streamed_by_task(
         &tasks,
-        stream::try_unfold(scan, |mut scan| async move {
-            let mut lines = Vec::new();
-            while lines.is_empty() {
-                if scan.is_complete() || scan.matches_left == 0 {
-                    let failed = scan.progress.failed;
-                    if let Some(first) = scan.progress.first_failure.take() {
-                        let why = format!(
-                            "the export lacks {failed} records on which jq has failed, first at {first}"
-                        );
-                        push_line(&mut lines, &RecordLine::Error(why));
-                        break;
-                    }
-                    if failed > 0 {
-                        return Err(unprocessable("jq has failed"));
-                    }
-                    return Ok(None);
+        stream::try_unfold(Ok(scan), |scan: Result<Scan, Refused>| async move {
+            let mut scan = scan?;
+            Ok(match scan.export_lines().await {
+                Ok(lines) => lines.map(|lines| (lines, Ok(scan))),
+                // The last line says why the answer breaks off.
+                Err(refused) => {
+                    let mut line = Vec::new();
+                    push_line(&mut line, &RecordLine::Error(refused.1.clone()));
+                    Some((line, Err(refused)))
                 }
-                scan.step().await?.iter().for_each(|record| push_line(&mut lines, record));
-            }
-            Ok::<_, Refused>(Some((lines, scan)))
+            })
         }),
     ))
 }
@@ -221,6 +212,22 @@ impl Scan {
         self.times[at] = selection.last_timestamp.or(self.times[at]);
         self.matches_left -= selection.items.len();
         Ok(selection.items.into_iter().map(|selected| selected.item).collect())
+    }
+
+    /// Returns the next records of an export, or `None` at its end.
+    async fn export_lines(&mut self) -> Result<Option<Vec<u8>>, Refused> {
+        let mut lines = Vec::new();
+        while lines.is_empty() {
+            if self.is_complete() || self.matches_left == 0 {
+                let SearchProgress { failed, first_failure, .. } = &self.progress;
+                let Some(first) = first_failure else { return Ok(None) };
+                return Err(unprocessable(format!(
+                    "the export lacks {failed} records on which jq has failed, first at {first}"
+                )));
+            }
+            self.step().await?.iter().for_each(|record| push_line(&mut lines, record));
+        }
+        Ok(Some(lines))
     }
 
     fn end(&self, until: Instant) -> Option<SearchEnd> {
