@@ -530,18 +530,18 @@ def test_a_foreign_key_prefers_its_own_group_if_rows_lack_their_field(node):
 def test_a_reader_continues_when_one_of_two_writers_is_deleted(node):
     readers = readers_of("totals")
     readers["foreign_totals"] |= {"read": "table"}
-    query = {"sql": "SELECT k, count(*) AS n FROM \"two.in\" WHERE k = 'y' GROUP BY k"}
-    topics = {"two.in": EVENTS | {"columns": "k text"}, "two.totals": TABLE}
-    for name, writer in (("two_a", {"from": "two.in", "by": "k"}), ("two_b", query)):
-        node.apply({"pipeline": name, "topics": topics, "stages": {"write": writer | {"to": "two.totals"}}})
-    apply(node, "two", readers, {"@later": TABLE, "@totals": TABLE})
-    node.run("pipeline", "delete", "two_b")
-    send(node, "two.in", enumerate({"k": k} for k in ("7.0", "8")))
-    node.run("pipeline", "flush", "two_a")
-    send(node, "two.later", enumerate({"n": n, "k": k} for n, k in enumerate((7, 8))))
+    query = {"sql": "SELECT k, count(*) AS n FROM \"duo.in\" WHERE k = 'y' GROUP BY k"}
+    topics = {"duo.in": EVENTS | {"columns": "k text"}, "duo.totals": TABLE}
+    for name, writer in (("duo_a", {"from": "duo.in", "by": "k"}), ("duo_b", query)):
+        node.apply({"pipeline": name, "topics": topics, "stages": {"write": writer | {"to": "duo.totals"}}})
+    apply(node, "duo", readers, {"@later": TABLE, "@totals": TABLE})
+    node.run("pipeline", "delete", "duo_b")
+    send(node, "duo.in", enumerate({"k": k} for k in ("7.0", "8")))
+    node.run("pipeline", "flush", "duo_a")
+    send(node, "duo.later", enumerate({"n": n, "k": k} for n, k in enumerate((7, 8))))
     for reader in readers:
-        until_equal(lambda of=f"two.{reader}": found_groups(node, of), {0: None, 1: ["8"]}, reader)
-    node.run("pipeline", "delete", "two")
+        until_equal(lambda of=f"duo.{reader}": found_groups(node, of), {0: None, 1: ["8"]}, reader)
+    node.run("pipeline", "delete", "duo")
 
 
 @not_in_gate
