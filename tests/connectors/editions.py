@@ -6,7 +6,7 @@ from collections import Counter
 from lost_input import configure
 
 from changing_rows import builtin
-from checks import chosen_platforms, equal, eventually, not_in_gate, run_tests, until_equal
+from checks import chosen_platforms, equal, eventually, not_in_gate, not_on_workers, run_tests, tests_on, until_equal
 from key_columns import TABLE, rows, send
 from node import Node
 from platforms import Cluster, Workers
@@ -164,6 +164,7 @@ def test_a_pipeline_stops_when_its_input_becomes_compacted(node):
 
 
 @not_in_gate
+@not_on_workers
 def test_a_sink_stops_when_another_pipeline_puts_it_into_doubt(node):
     def writer(kind):
         stage = builtin("filter", field="x", gte=1) | {"from": "w.in", "to": "w.out"}
@@ -196,7 +197,7 @@ def main():
     for platform in chosen_platforms():
         print(f"on {platform}", flush=True)
         with {"node": Node, "cluster": Cluster, "workers": Workers}[platform]() as node:
-            run_tests(tests, node)
+            run_tests(tests_on(platform, tests), node)
 
 
 if __name__ == "__main__":

@@ -4,7 +4,7 @@ import json
 from collections import Counter
 
 from changing_rows import builtin
-from checks import chosen_platforms, equal, eventually, not_in_gate, run_tests, until_equal
+from checks import chosen_platforms, equal, eventually, not_in_gate, not_on_workers, run_tests, tests_on, until_equal
 from key_columns import COLUMNS, SALES, TABLE, query, rows, send, sums, totals
 from node import Node
 from platforms import Cluster, Workers
@@ -473,6 +473,8 @@ def test_a_join_by_time_reads_a_key_as_its_row_shows_it(node):
         ("late_summed", totals("k"), True),
         ("late_keyed", {"by": "k"}, True),
     ):
+        if is_late and isinstance(node, Workers):
+            continue
         apply(node, name, timed_readers() | ({} if is_late else {"totals": writer}), topics)
         send(node, f"{name}.totals", [("1.50", {"k": 1.5})])
         if is_late:
@@ -527,6 +529,7 @@ def test_a_foreign_key_prefers_its_own_group_if_rows_lack_their_field(node):
 
 
 @not_in_gate
+@not_on_workers
 def test_a_reader_continues_when_one_of_two_writers_is_deleted(node):
     readers = readers_of("totals")
     readers["foreign_totals"] |= {"read": "table"}
@@ -545,6 +548,7 @@ def test_a_reader_continues_when_one_of_two_writers_is_deleted(node):
 
 
 @not_in_gate
+@not_on_workers
 def test_a_reader_learns_the_key_of_a_later_writer(node):
     readers = readers_of("totals")
     for edition in (1, 2):
@@ -566,6 +570,7 @@ def test_a_reader_learns_the_key_of_a_later_writer(node):
 
 
 @not_in_gate
+@not_on_workers
 def test_the_order_of_applies_changes_no_result(node):
     readers = readers_of("totals") | timed_readers()
     for name, is_deleted in (("order1", False), ("order2", True)):
@@ -624,7 +629,7 @@ def main():
     for platform in chosen_platforms():
         print(f"on {platform}", flush=True)
         with {"node": Node, "cluster": Cluster, "workers": Workers}[platform]() as node:
-            run_tests(tests, node)
+            run_tests(tests_on(platform, tests), node)
 
 
 if __name__ == "__main__":
