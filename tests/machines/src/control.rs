@@ -33,6 +33,7 @@ pub struct Summary {
 pub fn simulate<T: Send>(seed: u64, timing: Timing, test: impl FnOnce() -> T + Send) -> T {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    crate::allocator::forget_visits();
     let mut kernel = Kernel::new(seed, timing);
     let machine = kernel.add_machine(1);
     let thread = kernel.add_thread(machine);
@@ -124,6 +125,12 @@ impl Machine {
     pub fn set_paused(self, is_paused: bool) {
         turns::finish_computations(self.0);
         with(|kernel| kernel.machines[self.0].is_paused = is_paused);
+    }
+
+    /// Gives a share of its threads no turn, each for a random time up to `longest`, as on a machine that swaps.
+    pub fn starve_threads(self, share: f64, longest: Duration) {
+        turns::finish_computations(self.0);
+        with(|kernel| kernel.starve_threads(self.0, share, longest));
     }
 
     pub fn set_clock_error_ms(self, error_ms: i64) {

@@ -65,6 +65,8 @@ pub(crate) enum Event {
     Deliver(Object),
     /// Checks if the peer of a socket still exists.
     Keepalive(Object),
+    /// Only keeps the clock from jumping over its time.
+    Nothing,
 }
 
 impl Kernel {
@@ -118,13 +120,17 @@ impl Kernel {
                 Event::Timeout(thread) => self.time_out(thread),
                 Event::Deliver(socket) => self.deliver(socket),
                 Event::Keepalive(socket) => self.keep_alive(socket),
+                Event::Nothing => {}
             }
         }
     }
 
     /// Returns a time up to `longest`. Each order of magnitude from 10 µs on is as likely as the others.
     pub(crate) fn some_time(&mut self, longest: Duration) -> Duration {
-        let shortest = Duration::from_micros(10).min(longest);
+        self.time_between(Duration::from_micros(10).min(longest), longest)
+    }
+
+    fn time_between(&mut self, shortest: Duration, longest: Duration) -> Duration {
         if shortest == longest {
             return longest;
         }

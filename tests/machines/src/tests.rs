@@ -21,6 +21,7 @@ const TIMING: Timing = Timing {
     stall_chance: 0.05,
     preemption_chance: 0.1,
     stall_max: Duration::from_millis(1),
+    rare_stall_chance: 0.0,
 };
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -75,6 +76,33 @@ fn an_allocation_lets_an_update_get_lost() {
         total.into_inner()
     };
     assert!(outcomes(50, total).first() < Some(&200));
+}
+
+#[test]
+fn a_thread_stalls_only_at_its_first_visits_of_a_place() {
+    let timing = Timing { stall_chance: 0.0, preemption_chance: 0.0, rare_stall_chance: 1.0, ..TIMING };
+    let stalls = simulate(1, timing, || {
+        let stalls = |_: &u32| {
+            let before = now();
+            drop(black_box(Box::new(0_u64)));
+            now() > before
+        };
+        (0..1000).filter(stalls).count()
+    });
+    assert!((1..100).contains(&stalls), "{stalls}");
+}
+
+#[test]
+fn a_starved_thread_answers_late() {
+    let waits = outcomes(20, || {
+        let server = Machine::new(1);
+        start_echo(server);
+        let (mut stream, start) = (TcpStream::connect((server.address(), 7)).unwrap(), now());
+        server.starve_threads(1.0, 5 * SECOND);
+        assert_eq!(echo(&mut stream), Ok(()));
+        (now() - start).as_secs()
+    });
+    assert!(waits.len() > 2 && waits.last() <= Some(&5), "{waits:?}");
 }
 
 #[test]

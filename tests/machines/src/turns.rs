@@ -54,9 +54,9 @@ pub(crate) fn interruptible() {
 }
 
 /// May stall the thread in the middle of a computation.
-pub(crate) fn interrupt_computation() {
+pub(crate) fn interrupt_computation(is_rare: bool) {
     let own = caller().thread;
-    if let Some(time) = with(|kernel| kernel.interruption_of_computation(own)) {
+    if let Some(time) = with(|kernel| kernel.interruption_of_computation(own, is_rare)) {
         wait(Wait::Computing(caller().machine), Some(with(|kernel| kernel.now + time)));
         with(|kernel| kernel.thread(own).is_computing = false);
     }
@@ -81,6 +81,7 @@ pub(crate) fn wait(wait: Wait, deadline: Option<Duration>) -> bool {
     let own = caller().thread;
     let turns = with(|kernel| {
         kernel.charge(own);
+        kernel.thread(own).stack = (&raw const own).addr();
         kernel.begin_wait(own, wait, deadline);
         let next = kernel.next_thread();
         (next != own).then(|| [next, own].map(|thread| Arc::clone(&kernel.thread(thread).turn)))

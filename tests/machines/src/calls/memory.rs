@@ -12,6 +12,10 @@ const RESERVATION_BYTES_MIN: usize = 1 << 32;
 pub(crate) fn release_reservations(machine: MachineId) {
     with(|kernel| {
         for (address, length) in std::mem::take(&mut kernel.machines[machine].reservations) {
+            // A thread that has given its turn away may not sleep yet. In a call of a plugin, its stack is wasmtime's.
+            if kernel.has_stack_in(&(address..address + length)) {
+                continue;
+            }
             // SAFETY: only the threads of this machine have used it, and they never run again.
             unsafe { libc::munmap(std::ptr::with_exposed_provenance_mut(address), length) };
         }

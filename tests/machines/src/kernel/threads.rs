@@ -1,6 +1,7 @@
 //! Decides which thread runs next, and wakes those that wait.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
@@ -12,6 +13,9 @@ use super::{Event, Kernel, MachineId};
 
 /// Computing takes no time. Each call takes some, so that a loop that waits for the clock ends.
 const CALL_TIME: Duration = Duration::from_micros(1);
+/// A stall in rare code lasts long enough for other machines to act.
+const RARE_STALL_MIN: Duration = Duration::from_millis(10);
+const RARE_STALL_MAX: Duration = Duration::from_secs(2);
 
 /// An index of [`Threads::all`].
 pub(crate) type ThreadId = usize;
@@ -26,6 +30,8 @@ pub struct Timing {
     /// The same between two calls, for some of the allocations.
     pub preemption_chance: f64,
     pub stall_max: Duration,
+    /// The chance that an allocation in code that has seldom run stalls its thread, for up to two seconds.
+    pub rare_stall_chance: f64,
 }
 
 /// The event that a thread waits for.
@@ -60,6 +66,9 @@ pub(crate) struct Thread {
     /// True while it stands between two calls.
     pub(crate) is_computing: bool,
     pub(crate) cpu_time: Duration,
+    /// An address in the stack on which it has waited last.
+    pub(crate) stack: usize,
+    starves_until: Duration,
     wait: Option<Wait>,
     timeout: Option<(Duration, u64)>,
 }
@@ -75,6 +84,10 @@ impl Kernel {
         &mut self.threads.all[id]
     }
 
+    pub(crate) fn has_stack_in(&self, addresses: &Range<usize>) -> bool {
+        self.threads.all.iter().any(|thread| addresses.contains(&thread.stack))
+    }
+
     /// Adds a thread that can run.
     pub(crate) fn add_thread(&mut self, machine: MachineId) -> ThreadId {
         self.threads.all.push(Thread {
@@ -84,6 +97,8 @@ impl Kernel {
             has_timed_out: false,
             is_computing: false,
             cpu_time: Duration::ZERO,
+            stack: 0,
+            starves_until: Duration::ZERO,
             wait: None,
             timeout: None,
         });
@@ -107,13 +122,33 @@ impl Kernel {
         (!self.threads.ready.is_empty() && self.random.random_bool(switch_chance)).then_some(Duration::ZERO)
     }
 
-    pub(crate) fn interruption_of_computation(&mut self, id: ThreadId) -> Option<Duration> {
-        let (Timing { preemption_chance, stall_max, .. }, machine) =
-            (self.threads.timing, self.thread(id).machine);
-        let is_interrupted =
-            self.machines[machine].is_interruptible && self.random.random_bool(preemption_chance);
-        self.thread(id).is_computing = is_interrupted;
-        is_interrupted.then(|| self.some_time(stall_max))
+    pub(crate) fn interruption_of_computation(&mut self, id: ThreadId, is_rare: bool) -> Option<Duration> {
+        let (timing, machine) = (self.threads.timing, self.thread(id).machine);
+        if !self.machines[machine].is_interruptible {
+            return None;
+        }
+        let time = if is_rare && self.random.random_bool(timing.rare_stall_chance) {
+            self.count("thread: stalled in rare code");
+            self.time_between(RARE_STALL_MIN, RARE_STALL_MAX)
+        } else if self.random.random_bool(timing.preemption_chance) {
+            self.some_time(timing.stall_max)
+        } else {
+            return None;
+        };
+        self.thread(id).is_computing = true;
+        Some(time)
+    }
+
+    /// Gives a share of a machine's threads no turn, each for a random time up to `longest`.
+    pub(crate) fn starve_threads(&mut self, machine: MachineId, share: f64, longest: Duration) {
+        for id in 0..self.threads.all.len() {
+            let Thread { machine: own, has_ended, .. } = *self.thread(id);
+            if own == machine && !has_ended && self.random.random_bool(share) {
+                let until = self.now + longest.mul_f64(self.random.random());
+                self.thread(id).starves_until = until;
+                self.schedule(until, Event::Nothing);
+            }
+        }
     }
 
     /// Returns false if the machine has no interrupted computation.
@@ -185,7 +220,10 @@ impl Kernel {
         loop {
             self.run_due_events();
             let Threads { all, ready, .. } = &mut self.threads;
-            let can_run = |at: &usize| !self.machines[all[ready[*at]].machine].is_paused;
+            let can_run = |at: &usize| {
+                let thread = &all[ready[*at]];
+                !self.machines[thread.machine].is_paused && thread.starves_until <= self.now
+            };
             let count = (0..ready.len()).filter(can_run).count();
             if count > 0 {
                 let chosen = (0..ready.len()).filter(can_run).nth(self.random.random_range(0..count));
