@@ -10,6 +10,7 @@ use rand::seq::IndexedRandom as _;
 use simulated_machines::{DiskFaults, Link, Machine, count, now};
 
 use crate::cluster::Broker;
+use crate::kafka::Client;
 use crate::settings::{Weather, about, one_of, random};
 use crate::story::World;
 use crate::{checks, log};
@@ -18,6 +19,7 @@ use crate::{checks, log};
 const DURATIONS_MS: [u64; 6] = [100, 1000, 2500, 5000, 12_000, 30_000];
 /// How often the faults look for nodes that have exited, to start them again as systemd would.
 const STEP: Duration = Duration::from_millis(200);
+const STARVATION_MAX: Duration = Duration::from_secs(8);
 const LOG_DIRS: [&str; 3] = ["/data/node/log-0/", "/data/one/", "/data/two/"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +28,10 @@ pub(crate) enum Fault {
     Stop,
     PowerCut,
     PowerCutOfAll,
+    /// Its threads may continue one after the other.
     Hang,
+    /// Some threads of a broker get no CPU time. So one part of it may know less than another.
+    StarvedThreads,
     /// Between two machines, in one direction.
     CutLink,
     /// A broker reaches no other one, but its clients reach it.
@@ -51,13 +56,14 @@ pub(crate) enum Fault {
 
 impl Fault {
     pub(crate) const OF_VICTIM: [Self; 3] = [Self::DamagedFile, Self::LostLogs, Self::LostDisk];
-    pub(crate) const ALL: [Self; 16] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::HoldConnections,
         Self::Kill,
         Self::Stop,
         Self::PowerCut,
         Self::PowerCutOfAll,
         Self::Hang,
+        Self::StarvedThreads,
         Self::CutLink,
         Self::Isolate,
         Self::Split,
@@ -122,17 +128,22 @@ impl<'a> Faults<'a> {
     /// Races lie in the few milliseconds in which something changes, and a random time seldom hits those. So a fault often
     /// follows a request of the operator, or a line of the log. Returns the broker that it should hit, if there is one.
     fn wait_for_moment(&mut self, operator: &Thread) -> Option<&'a Broker> {
-        if self.random.random() {
+        let (world, random) = (self.world, &mut self.random);
+        // While all brokers are up, the question takes no time, and each request must succeed.
+        let is_mild = world.settings.weather == Weather::Mild;
+        let controller =
+            (is_mild && random.random()).then(|| Client::new(&world.cluster).controller()).flatten();
+        if is_mild || random.random() {
             operator.unpark();
         }
-        let machine = self.random.random::<bool>().then(|| log::wait_for_line(5 * STEP)).flatten();
-        sleep(Duration::from_micros(one_of(&mut self.random, &[0, 300, 3000, 20_000])));
-        self.world
-            .cluster
-            .brokers
-            .iter()
-            .find(|broker| Some(broker.machine) == machine)
-            .filter(|_| self.random.random())
+        let machine = random
+            .random_bool(if is_mild { 0.2 } else { 0.5 })
+            .then(|| log::wait_for_line(5 * STEP))
+            .flatten();
+        let delay = Duration::from_micros(one_of(random, &[0, 300, 1000, 3000, 7000, 20_000]));
+        sleep(about(random, delay));
+        let of_line = world.cluster.brokers.iter().find(|broker| Some(broker.machine) == machine);
+        controller.and_then(|id| world.cluster.broker(id)).or(of_line.filter(|_| random.random()))
     }
 
     /// Returns the brokers whose faults have ended.
@@ -176,7 +187,14 @@ impl<'a> Faults<'a> {
             }
             Fault::Hang => {
                 machine.set_paused(true);
-                Box::new(move || machine.set_paused(false))
+                let share = one_of(random, &[0.0, 0.15, 0.3]);
+                Box::new(move || {
+                    machine.set_paused(false);
+                    machine.starve_threads(share, STARVATION_MAX);
+                })
+            }
+            Fault::StarvedThreads => {
+                return machine.starve_threads(one_of(random, &[0.1, 0.3]), mean.min(STARVATION_MAX));
             }
             Fault::ResetConnections => {
                 return world.machines().for_each(|other| machine.reset_connections(other));

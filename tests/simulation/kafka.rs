@@ -223,6 +223,11 @@ impl<'a> Client<'a> {
         })
     }
 
+    pub(crate) fn controller(&mut self) -> Option<i32> {
+        let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+        self.call(Target::Any, 12, &request, |response| Ok(response.controller_id)).ok()
+    }
+
     /// Fetches with `read_committed`.
     pub(crate) fn fetch(
         &mut self,

@@ -19,6 +19,9 @@ use crate::{log, pipeline, story};
 const TESTED_SEEDS: Range<u64> = 0..4;
 /// A seed that takes more CPU time than this has a loop that makes no call.
 const CPU_SECONDS_MAX: u64 = 900;
+/// Keeps freed memory in the process, and small blocks in their threads.
+const FAST_MALLOC: &str = "glibc.malloc.tcache_count=256:glibc.malloc.trim_threshold=1073741824:\
+                           glibc.malloc.mmap_threshold=33554432";
 const COMMAND: &str = "cargo run --example simulation --";
 
 #[derive(Parser)]
@@ -155,6 +158,7 @@ fn run_seed(seed: u64, filter: &str, core: usize, log: Stdio) -> Report {
         .args(["seed", &format!("{seed:020}"), filter])
         .env_clear()
         .env("MALLOC_ARENA_MAX", "1")
+        .env("GLIBC_TUNABLES", FAST_MALLOC)
         .stderr(log);
     // SAFETY: the function makes only calls of the system, and allocates nothing.
     let output =

@@ -138,6 +138,7 @@ impl Settings {
                 stall_chance,
                 preemption_chance: stall_chance * one_of(random, &[0.0, 1.0, 3.0]),
                 stall_max: Duration::from_millis(stall_ms),
+                rare_stall_chance: one_of(random, &[0.0, 1e-4, 4e-4]),
             },
             nodes,
             cores: one_of(random, &[1, 2, 4]),
@@ -152,7 +153,7 @@ impl Settings {
             write_interval: ms(random, &[100, 300, 1000, 5000]),
             padding_bytes_max: one_of(random, &[0, 200, 20_000]),
             keys: one_of(random, &[20, 1000]),
-            parallelism: one_of(random, &[1, 1, 2]),
+            parallelism: one_of(random, &[1, 2]),
             chores: some_of(random, &Chore::ALL),
             has_transactions: random.random(),
             has_group: random.random(),
@@ -168,6 +169,7 @@ impl Settings {
     fn make_milder(&mut self, weather: Weather, faults: &[Fault]) {
         (self.weather, self.faults) = (weather, faults.to_vec());
         self.timing.stall_max = self.timing.stall_max.min(Duration::from_millis(5));
+        self.timing.rare_stall_chance = 0.0;
         if weather == Weather::Calm {
             self.chores.retain(|chore| ![Chore::MoveReplicas, Chore::ElectLeaders].contains(chore));
         }

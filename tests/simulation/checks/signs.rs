@@ -5,9 +5,12 @@ use std::collections::BTreeMap;
 use crate::settings::Weather;
 use crate::story::World;
 
-/// These mean that records were lost or overtaken, and that our client has made up for it.
-const NEVER: [&str; 2] =
-    ["log: the producer's sequence is broken (OUT_OF_ORDER", "log: the position is out of range"];
+/// These mean that records were lost or overtaken, or that a stage has failed. Our client or a restart has made up for it.
+const NEVER: [&str; 3] = [
+    "log: the producer's sequence is broken (OUT_OF_ORDER",
+    "log: the position is out of range",
+    "log: stage stopped",
+];
 /// Nothing can cause these without a fault.
 const NOT_IF_CALM: [&str; 6] = [
     "client: got NOT_LEADER_OR_FOLLOWER",

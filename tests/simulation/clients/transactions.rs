@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::thread::sleep;
+use std::time::Duration;
 
 use millstream_wire::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use millstream_wire::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
@@ -25,6 +26,7 @@ use crate::story::World;
 pub(crate) const PAYER: &str = "payer";
 pub(crate) const PAYER_OFFSET: Partition = (EVENTS, 0);
 const ATTEMPTS_MAX: usize = 10;
+const OFFSET_INTERVAL: Duration = Duration::from_millis(100);
 
 struct Producer<'a> {
     client: Client<'a>,
@@ -39,6 +41,7 @@ pub(super) fn run(world: &World) {
     let mut client = Client::new(&world.cluster);
     let (id, is_version_2) = (init_producer_id(&mut client, Some(PAYER)), client.random.random());
     let mut producer = Producer { client, id, is_version_2, sequences: BTreeMap::new() };
+    let reads_offsets = producer.client.random.random_bool(0.5);
     while world.has_load() {
         let number = world.history.lock().transactions.len();
         let random = &mut producer.client.random;
@@ -59,6 +62,13 @@ pub(super) fn run(world: &World) {
         if ended.is_ok() {
             count(if commits { "transaction: committed" } else { "transaction: aborted" });
             world.history.lock().transactions[number].is_committed = Some(commits);
+            // The end of the next transaction would hide that an offset has stayed pending.
+            while reads_offsets
+                && commits
+                && producer.client.committed(PAYER, PAYER_OFFSET) != Ok(number as i64)
+            {
+                sleep(about(&mut producer.client.random, OFFSET_INTERVAL));
+            }
         } else {
             count("transaction: its producer began a new epoch");
             producer.id = init_producer_id(&mut producer.client, Some(PAYER));
