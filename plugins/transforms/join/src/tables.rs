@@ -144,23 +144,7 @@ impl Tables {
         }
         let json = is_text.then(|| quoted(key));
         let key = json.as_ref().map_or(key, String::as_bytes);
-        let key = match (self.by.is_empty(), table) {
-            (false, MAIN) => key.to_vec(),
-            (false, _) if key.starts_with(b"\0") || str::from_utf8(key).is_err() => {
-                return Err(Error::stop(
-                    "its key is not text, so no foreign key can equal it: decode the keys first",
-                ));
-            }
-            (true, _) if has_schema_id(key) => {
-                return Err(Error::stop(
-                    "its key begins with the id of a schema, so equal keys can differ in their bytes: decode the keys first",
-                ));
-            }
-            // No foreign key refers to it, and its plain form is that of a text.
-            (false, _) if record.header(COLUMNS_HEADER).is_some() && has_only_null(key) => return Ok(()),
-            (false, _) => self.foreign_keys.referenced(record, key)?,
-            (true, _) => plain_key(key, true)?,
-        };
+        let Some(key) = self.stored_key(table, record, key)? else { return Ok(()) };
         let old = self.rows[table].get(&key)?;
         // Without a foreign key, only a text that looks like JSON has a spelling. Another spelling is another row.
         let is_spelt = !self.by.is_empty() || is_json || record.header(WRITTEN_HEADER).is_some();
@@ -197,6 +181,28 @@ impl Tables {
             _ => None,
         };
         self.replace(table, &key, row, (record, record.timestamp()), out)
+    }
+
+    /// Returns the key under which a row is stored, unless nothing can find it.
+    fn stored_key(&mut self, table: usize, record: &Record<'_>, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        let key = match (self.by.is_empty(), table) {
+            (false, MAIN) => key.to_vec(),
+            (false, _) if key.starts_with(b"\0") || str::from_utf8(key).is_err() => {
+                return Err(Error::stop(
+                    "its key is not text, so no foreign key can equal it: decode the keys first",
+                ));
+            }
+            (true, _) if has_schema_id(key) => {
+                return Err(Error::stop(
+                    "its key begins with the id of a schema, so equal keys can differ in their bytes: decode the keys first",
+                ));
+            }
+            // No foreign key refers to it, and its plain form is that of a text.
+            (false, _) if record.header(COLUMNS_HEADER).is_some() && has_only_null(key) => return Ok(None),
+            (false, _) => self.foreign_keys.referenced(record, key)?,
+            (true, _) => plain_key(key, true)?,
+        };
+        Ok(Some(key))
     }
 
     /// Deletes the row that has the bytes of a record's key in the [reading](READING_HEADER) that the record has not.
