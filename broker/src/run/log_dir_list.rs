@@ -39,6 +39,11 @@ impl LogDirList {
         self.dirs.as_ref().is_none_or(|dirs| dirs.contains_key(&id))
     }
 
+    /// True if there is a list, and it has the log dir.
+    pub(super) fn names(&self, id: Uuid) -> bool {
+        self.dirs.is_some() && self.had(id)
+    }
+
     /// Returns the paths of the listed log dirs that are not in `present`.
     pub(super) fn absent(&self, present: &[Uuid]) -> Vec<&str> {
         let absent = self.dirs.iter().flatten().filter(|(id, _)| !present.contains(id));

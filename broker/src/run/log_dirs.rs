@@ -107,9 +107,10 @@ impl LogDirs {
         self.discard_outdated(&list, metadata).await?;
         let registered = metadata.image().broker(metadata.node_id()).map(|broker| broker.epoch);
         let absent = list.absent(&self.ids);
-        let may_have_lost = !self.damaged.is_empty()
-            || !absent.is_empty()
-            || self.opened.iter().any(|dir| dir.log_count() == 0);
+        // A log dir that was emptied has a new id. One with its old id may just not have got a log yet.
+        let is_new = |(dir, id): (&LogDir, &Uuid)| dir.log_count() == 0 && !list.names(*id);
+        let may_have_lost =
+            !self.damaged.is_empty() || !absent.is_empty() || self.opened.iter().zip(&self.ids).any(is_new);
         let mut missing = self.missing(metadata);
         if !may_have_lost {
             // Without a loss, only replicas in an ISR are reported. For the others, the leader would start again with

@@ -165,6 +165,36 @@ async fn a_lost_log_dir_is_noticed_although_there_are_others() {
     first.stop().await;
 }
 
+/// Regression: the power failed before a broker had stored its first log. It took its empty log dirs for lost ones, and
+/// did not start.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_dir_that_never_had_a_log_is_not_lost() {
+    let first = Node::start().await;
+    first.running.choose_controllers(&[ONE].into()).await.unwrap();
+    let (second, third) = (first.join("2").await, first.join("3").await);
+    let dir = second.stop().await;
+    for log_dir in log_dirs(&dir) {
+        let copy = log_dir.with_extension("copy");
+        fs::create_dir(&copy).unwrap();
+        for file in fs::read_dir(&log_dir).unwrap().map(Result::unwrap) {
+            fs::copy(file.path(), copy.join(file.file_name())).unwrap();
+        }
+    }
+    let second = Node::start_on(&dir, &[("node.id", "2")]).await.unwrap();
+    first.create_on("a", &[TWO, THREE], &[]).await;
+    third.stop().await;
+    second.until(|image| partition(image, "a").isr[..] == [TWO]).await;
+    second.stop().await;
+    log_dirs(&dir).iter().for_each(|log_dir| swap(log_dir, &log_dir.with_extension("copy")));
+
+    let second = Node::start_on(&dir, &[("node.id", "2")]).await.unwrap();
+    second.until_leading("a").await;
+    assert_eq!(second.produce("a", batch(&["x"])).await.error_code, ErrorCode::NONE);
+    assert_eq!(second.records("a").await, [(0, "x".to_owned())]);
+    second.stop().await;
+    first.stop().await;
+}
+
 /// Regression: a disk that was not mounted for a while came back with its old records, and its replicas counted as in
 /// sync.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
