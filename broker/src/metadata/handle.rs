@@ -43,6 +43,8 @@ use crate::peer::{Connect, ConnectionPool, Hello, Member};
 
 /// A command that takes longer has no majority, or the disk hangs.
 const PROPOSE_TIME_MAX: Duration = Duration::from_secs(60);
+/// The time limit for a committed entry to reach the broker that has proposed it.
+const LEARN_TIME_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone)]
 pub struct MetadataConfig {
@@ -304,7 +306,12 @@ impl Metadata {
         let seen = async { published.wait_for(|published| published.applied_index >= last).await.map(drop) };
         let seen = match registered {
             Some(epoch) => self.with_heartbeats(epoch, seen).await,
-            None => seen.await,
+            // The controller may have stopped before it could tell this broker that the entry is committed.
+            None => tokio::time::timeout(LEARN_TIME_MAX, seen).await.map_err(|_| {
+                ProposeError::Unknown(
+                    "it has confirmed the change, but this broker has not got it".to_owned(),
+                )
+            })?,
         };
         seen.map_err(|_| ProposeError::Stopped("the state machine is gone".to_owned()))?;
         let responses = outcomes.into_iter().map(|(_, response)| response);
@@ -312,12 +319,8 @@ impl Metadata {
             return Ok(responses.collect());
         }
         let image = self.image();
-        Ok(commands
-            .0
-            .iter()
-            .zip(responses)
-            .map(|(command, response)| outcome_of_retry(command, response, &image))
-            .collect())
+        let both = commands.0.iter().zip(responses);
+        both.map(|(command, response)| outcome_of_retry(command, response, &image)).collect()
     }
 
     /// Proposes a command on this broker, which must be the controller. Returns the outcome with the index of the

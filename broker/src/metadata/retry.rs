@@ -52,6 +52,9 @@ fn is_retryable(command: &Command) -> bool {
         | Command::ReassignPartition { .. }
         | Command::FenceBrokers { .. }
         | Command::Tier(_)
+        // The first attempt has changed the version.
+        | Command::PutDocument { expected_version: Some(_), .. }
+        | Command::PutComparedDocument { .. }
         // The block of the first attempt is never used.
         | Command::AllocateProducerIds { .. } => true,
         Command::RegisterBroker { .. }
@@ -59,8 +62,7 @@ fn is_retryable(command: &Command) -> bool {
         // them.
         | Command::ElectLeader { election: Election::Unclean, .. }
         | Command::PartitionChange(_)
-        | Command::PutDocument { .. }
-        | Command::PutComparedDocument { .. }
+        | Command::PutDocument { expected_version: None, .. }
         | Command::DeleteDocument { .. }
         | Command::PutView { .. }
         | Command::DeleteView { .. }
@@ -72,12 +74,22 @@ fn is_retryable(command: &Command) -> bool {
 }
 
 /// Returns the overall outcome of a command that was proposed again. The image includes the effect of both attempts.
+/// Fails if a later change hides whether the first one had an effect.
 pub(super) fn outcome_of_retry(
     command: &Command,
     response: Result<Response, Rejection>,
     image: &MetadataImage,
-) -> Result<Response, Rejection> {
-    let Err(rejection) = &response else { return response };
+) -> Result<Result<Response, Rejection>, ProposeError> {
+    let Err(rejection) = &response else { return Ok(response) };
+    if let Command::PutDocument { kind, name, bytes, expected_version: Some(expected_version) }
+    | Command::PutComparedDocument { kind, name, bytes, expected_version, .. } = command
+        && let Some(stored) = image.document(kind, name).filter(|stored| stored.version > *expected_version)
+    {
+        return match *stored.bytes == **bytes {
+            true => Ok(Ok(Response::DocumentPut { version: stored.version })),
+            false => Err(ProposeError::Unknown("it has failed, and another change has followed".to_owned())),
+        };
+    }
     let was_done = match (command, rejection) {
         (Command::CreateTopic { name, topic_id, .. }, Rejection::TopicExists(_)) => {
             image.topic(name.as_str()).is_some_and(|topic| topic.id == *topic_id)
@@ -91,12 +103,12 @@ pub(super) fn outcome_of_retry(
         | (Command::ReassignPartition { replicas: None, .. }, Rejection::NoReassignment) => true,
         _ => false,
     };
-    if was_done { Ok(Response::Done) } else { response }
+    Ok(if was_done { Ok(Response::Done) } else { response })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{create, image, register, topic_id};
+    use super::super::tests::{create, image, put, register, topic_id};
     use super::*;
 
     #[test]
@@ -105,7 +117,7 @@ mod tests {
         let check = |command: &Command, expected: bool| {
             let again = image.after(command).map(|_| Response::Done);
             assert!(again.is_err(), "{command:?}");
-            assert_eq!(outcome_of_retry(command, again, &image).is_ok(), expected, "{command:?}");
+            assert_eq!(outcome_of_retry(command, again, &image).unwrap().is_ok(), expected, "{command:?}");
         };
         check(&create("a", 1, &[&[1]]), true);
         check(&create("a", 2, &[&[1]]), false);
@@ -116,5 +128,23 @@ mod tests {
         };
         check(&more(0, 1), true);
         check(&more(2, 1), false);
+    }
+
+    /// Symptom: a pause or a deploy failed with 503 if the controller died meanwhile. Fix: the document is proposed again.
+    #[test]
+    fn a_document_is_stored_once_or_its_outcome_stays_unknown() {
+        let own = put("a", b"own", Some(0));
+        let outcome = |command: &Command, before: &[Command]| {
+            let image = image(before);
+            assert!(is_retryable(command));
+            outcome_of_retry(command, image.after(command).map(|_| Response::Done), &image)
+        };
+        let stored = outcome(&own, std::slice::from_ref(&own));
+        assert!(matches!(stored, Ok(Ok(Response::DocumentPut { version: 1 }))), "{stored:?}");
+        let hidden = outcome(&own, &[own.clone(), put("a", b"other", None)]);
+        assert!(matches!(hidden, Err(ProposeError::Unknown(_))), "{hidden:?}");
+        let refused = outcome(&put("a", b"own", Some(9)), &[own]);
+        assert!(matches!(refused, Ok(Err(Rejection::DocumentVersion { .. }))), "{refused:?}");
+        assert!(!is_retryable(&put("a", b"own", None)));
     }
 }
