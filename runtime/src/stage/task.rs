@@ -29,7 +29,7 @@ use super::status::{StageFailure, StageShared, StageState};
 use super::worker::processor::Halt;
 use super::worker::unit::Unit;
 use super::worker::{Job, Topology, Worker};
-use crate::state::SentChanges;
+use crate::state::{OwnStates, SentChanges};
 
 /// The interval at which a task without records checks its topics.
 const POLL_WAIT: Duration = Duration::from_secs(2);
@@ -117,17 +117,13 @@ async fn with_port(
     owned: &mut Vec<TopicPartition>,
     stop: &CancellationToken,
 ) -> Ended {
-    if shared.states.is_some() {
-        // Another task may have opened the state of these partitions since the last session, and this one must not close it.
-        shared.metrics.forget_lags(owned);
-        owned.clear();
-    }
+    let states = shared.states.as_deref().map(OwnStates::new);
     let ended = match Worker::start(Arc::clone(shared), task) {
         Ok(mut worker) => {
-            let ended = Session::run(shared, &port, &mut worker, owned, stop).await;
+            let ended = Session::run(shared, (&port, states.as_ref()), &mut worker, owned, stop).await;
             let has_stopped = worker.stop().await;
-            if let Some(states) = &shared.states {
-                states.close(partition_numbers(owned)).await;
+            if let Some(states) = &states {
+                states.close(states.partitions()).await;
             }
             if has_stopped { ended } else { Ended::failed("worker", &"the worker thread panicked") }
         }
@@ -159,6 +155,7 @@ async fn topology(shared: &StageShared, port: &AnyPort) -> Result<Topology, Port
 struct Session<'a> {
     shared: &'a StageShared,
     port: &'a AnyPort,
+    states: Option<&'a OwnStates<'a>>,
     worker: &'a mut Worker,
     topology: Arc<Topology>,
     topology_read: Duration,
@@ -195,7 +192,7 @@ enum Event {
 impl<'a> Session<'a> {
     async fn run(
         shared: &'a StageShared,
-        port: &'a AnyPort,
+        (port, states): (&'a AnyPort, Option<&'a OwnStates<'a>>),
         worker: &'a mut Worker,
         owned: &'a mut Vec<TopicPartition>,
         stop: &CancellationToken,
@@ -216,6 +213,7 @@ impl<'a> Session<'a> {
         let mut session = Self {
             shared,
             port,
+            states,
             worker,
             topology,
             topology_read: shared.clock.monotonic(),
@@ -255,7 +253,7 @@ impl<'a> Session<'a> {
     fn start_poll(&mut self) {
         let is_released = !self.revoked.is_empty() && self.jobs_in_flight == 0 && self.job.is_none();
         if is_released && self.closing.is_none() {
-            match &self.shared.states {
+            match self.states {
                 Some(states) => {
                     self.opening = None;
                     self.worker.owned.set([]);
@@ -389,10 +387,10 @@ impl<'a> Session<'a> {
                 self.topology = Arc::new(read);
             }
         }
-        if let Some(states) = &self.shared.states
+        if let Some(states) = self.states
             && !assigned.is_empty()
         {
-            check_partitions(&self.shared.spec, states, &self.topology, &assigned)?;
+            check_partitions(&self.shared.spec, states.of_stage, &self.topology, &assigned)?;
             assigned.iter().for_each(|partition| self.port.seek(partition, SeekTo::Paused));
             // The partitions are read again from their committed offsets.
             fetched.clear();
@@ -411,7 +409,7 @@ impl<'a> Session<'a> {
         for (partition, offset) in opened {
             self.port.seek(partition, offset.map_or(SeekTo::Beginning, SeekTo::Offset));
         }
-        self.worker.owned.set(partition_numbers(self.owned));
+        self.worker.owned.set(self.states.iter().flat_map(|states| states.partitions()));
         // Timers may be due although there are no records. A busy worker checks its timers after its queued jobs.
         self.wake_worker();
     }

@@ -465,6 +465,25 @@ async fn a_partition_is_opened_after_its_last_owner_has_closed_it() {
     assert_eq!(fixture.scan("", None, 9), "a1");
 }
 
+/// Symptom: a node did not stop. Cause: a task that waited for the state of another task closed it, and then both waited
+/// for each other's reference. Fix: a task closes only what it has opened.
+#[tokio::test]
+async fn a_task_leaves_the_state_that_it_waits_for_to_its_owner() {
+    let fixture = Fixture::new().await;
+    fixture.states.close([0]).await;
+    let (owner, next) = (OwnStates::new(&fixture.states), OwnStates::new(&fixture.states));
+    owner.open(0, positions()).await.unwrap();
+    let unit = fixture.state();
+    assert!(futures_util::poll!(Box::pin(next.open(0, positions()))).is_pending());
+    assert!(futures_util::poll!(Box::pin(next.close([0].into()))).is_ready());
+    drop(unit);
+    assert_eq!((owner.partitions(), next.partitions()), ([0].into(), [].into()));
+    owner.close([0].into()).await;
+    next.open(0, positions()).await.unwrap();
+    owner.close([0].into()).await;
+    assert_eq!((owner.partitions(), next.partitions()), ([].into(), [0].into()));
+}
+
 fn stage_changelog() -> Changelog {
     Changelog {
         pipeline: "p".to_owned(),

@@ -12,7 +12,7 @@ use super::checked_poll::with_table_waits;
 use crate::stage::spec::StageSpec;
 use crate::stage::status::StageShared;
 use crate::stage::worker::Topology;
-use crate::state::StageStates;
+use crate::state::{OwnStates, StageStates};
 
 /// Partitions whose state is restored at the same time.
 const RESTORED_MAX: usize = 4;
@@ -29,7 +29,7 @@ pub(super) fn partition_numbers(partitions: &[TopicPartition]) -> BTreeSet<i32> 
 /// that a long changelog does not delay other partitions.
 pub(super) fn open_states<'a>(
     shared: &'a StageShared,
-    states: &'a StageStates,
+    states: &'a OwnStates<'a>,
     port: &'a AnyPort,
     assigned: Vec<TopicPartition>,
 ) -> BoxStream<'a, Result<Opened, PortError>> {
@@ -37,15 +37,15 @@ pub(super) fn open_states<'a>(
     for partition in assigned {
         by_number.entry(partition.partition).or_default().push(partition);
     }
-    let opening = by_number
-        .into_iter()
-        .map(move |(number, of)| with_table_waits(shared, states, open_state(states, port, number, of)));
+    let opening = by_number.into_iter().map(move |(number, of)| {
+        with_table_waits(shared, states.of_stage, open_state(states, port, number, of))
+    });
     Box::pin(stream::iter(opening).buffer_unordered(RESTORED_MAX))
 }
 
 /// Opens the state of the partitions with this number, after the commits of their last owner are decided.
 async fn open_state(
-    states: &StageStates,
+    states: &OwnStates<'_>,
     port: &AnyPort,
     number: i32,
     partitions: Vec<TopicPartition>,

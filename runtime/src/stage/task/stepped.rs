@@ -18,7 +18,7 @@ use crate::stage::status::{StageFailure, StageShared, StageState};
 use crate::stage::worker::processor::{BatchProcessor, Halt};
 use crate::stage::worker::unit::Unit;
 use crate::stage::worker::{Assignment, Job, Topology};
-use crate::state::SentChanges;
+use crate::state::{OwnStates, SentChanges};
 use crate::time::{Now, Tracker};
 
 /// The longest time for one fetch or one round of timers. It ends a plugin that waits for a clock that stands still.
@@ -68,7 +68,7 @@ impl SteppedStage {
                 Err(Ended::Failed(failure)) => return Err(failure),
                 Err(Ended::Lost(error)) => return Err(port_failure(error)),
             }
-            open_states(&shared, states, &port, assigned)
+            open_states(&shared, &OwnStates::new(states), &port, assigned)
                 .try_collect::<Vec<_>>()
                 .await
                 .map_err(port_failure)?;
