@@ -27,7 +27,8 @@ use crate::settings::{about, one_of, random};
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(8);
 pub(crate) const REQUEST_TIMEOUT_MS: i32 = 5000;
-const BACKOFF: Duration = Duration::from_millis(300);
+/// The waits after a failure. A quick client reaches a new leader while the old one still changes.
+const BACKOFFS_MS: [u64; 3] = [20, 100, 400];
 
 pub(crate) type Partition = (&'static str, i32);
 /// The partitions of each topic.
@@ -74,6 +75,8 @@ pub(crate) struct Client<'a> {
     connections: BTreeMap<i32, TcpStream>,
     /// The broker of each target, until a request fails.
     routes: BTreeMap<Target, i32>,
+    /// In a row, without the searches for a target between them.
+    failures: usize,
 }
 
 pub(crate) fn check(code: ErrorCode) -> Result<(), Failure> {
@@ -126,7 +129,7 @@ pub(crate) fn base_offset(response: ProduceResponse<'_>) -> Result<i64, Failure>
 
 impl<'a> Client<'a> {
     pub(crate) fn new(cluster: &'a Cluster) -> Self {
-        Self { cluster, random: random(), connections: BTreeMap::new(), routes: BTreeMap::new() }
+        Self { cluster, random: random(), connections: BTreeMap::new(), routes: BTreeMap::new(), failures: 0 }
     }
 
     pub(crate) fn call<'r, R: Request<'r>, T>(
@@ -161,7 +164,11 @@ impl<'a> Client<'a> {
         if let Some(failure) = results.iter().find_map(|result| result.as_ref().err()) {
             let broker = self.routes.remove(&target);
             tracing::debug!(?target, broker, ?failure, "{:?} has failed", R::API_KEY);
-            sleep(about(&mut self.random, BACKOFF));
+            let backoff = BACKOFFS_MS[self.failures.min(BACKOFFS_MS.len() - 1)];
+            sleep(about(&mut self.random, Duration::from_millis(backoff)));
+            self.failures += 1;
+        } else if !matches!(target, Target::Any) {
+            self.failures = 0;
         }
         results
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use millstream_wire::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
-use millstream_wire::elect_leaders_request::ElectLeadersRequest;
+use millstream_wire::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 use rand::RngExt as _;
 use rand::seq::{IndexedRandom as _, IteratorRandom as _, SliceRandom as _};
 use serde_json::{Value, json};
@@ -20,13 +20,15 @@ use crate::settings::{Weather, about};
 use crate::story::{World, eventually};
 
 pub(crate) const BACKUP_URL: &str = "s3://bucket/backups";
-const INTERVAL: Duration = Duration::from_secs(3);
+const PAUSE_TIME: Duration = Duration::from_secs(3);
 /// The time that a broker with a bad disk gets, before the operator gives up its replicas.
 const REPAIR_TIME: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Chore {
     MoveReplicas,
+    /// Gives the replicas of a partition another order, and elects the first one.
+    MoveLeader,
     ElectLeaders,
     Backup,
     Deploy,
@@ -37,8 +39,9 @@ pub(crate) enum Chore {
 }
 
 impl Chore {
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::MoveReplicas,
+        Self::MoveLeader,
         Self::ElectLeaders,
         Self::Backup,
         Self::Deploy,
@@ -58,7 +61,7 @@ pub(crate) fn run(world: &World) {
         if perform(world, &mut client, chore, broker).is_some() {
             count(&format!("operator: {chore:?}"));
         }
-        park_timeout(about(&mut client.random, INTERVAL));
+        park_timeout(about(&mut client.random, world.settings.chore_interval));
     }
 }
 
@@ -80,15 +83,12 @@ fn perform(world: &World, client: &mut Client<'_>, chore: Chore, broker: &Broker
     let post = |path: &str, body| request(&format!("/v1/pipelines/{NAME}/{path}"), body).map(drop);
     let version = client.random.random_range(1..1000);
     match chore {
-        Chore::MoveReplicas => move_replicas(world, client),
-        Chore::ElectLeaders => {
-            let request = ElectLeadersRequest {
-                election_type: 0,
-                topic_partitions: None,
-                timeout_ms: REQUEST_TIMEOUT_MS,
-            };
-            client.call(Target::Broker(broker.id), 2, &request, |answer| check(answer.error_code)).ok()
+        Chore::MoveReplicas => move_replicas(world, client, false).map(drop),
+        Chore::MoveLeader => {
+            let moved = move_replicas(world, client, true)?;
+            elect_leaders(client, broker, Some(moved))
         }
+        Chore::ElectLeaders => elect_leaders(client, broker, None),
         Chore::Backup => {
             let acknowledged = world.history.lock().acknowledged.len();
             let job = request("/v1/backups/jobs", json!({"action": "create", "url": BACKUP_URL}))?;
@@ -103,7 +103,7 @@ fn perform(world: &World, client: &mut Client<'_>, chore: Chore, broker: &Broker
         Chore::RollBack => post("plugins/pass/rollback", json!({})),
         Chore::Pause => {
             let paused = post("pause", Value::Null);
-            sleep(about(&mut client.random, INTERVAL));
+            sleep(about(&mut client.random, PAUSE_TIME));
             post("resume", Value::Null).and(paused)
         }
         Chore::Checkpoint => post("checkpoints", Value::Null),
@@ -111,13 +111,22 @@ fn perform(world: &World, client: &mut Client<'_>, chore: Chore, broker: &Broker
     }
 }
 
-/// Gives a partition of any topic, also an internal one, other replicas.
-fn move_replicas(world: &World, client: &mut Client<'_>) -> Option<()> {
+fn elect_leaders(client: &mut Client<'_>, broker: &Broker, only: Option<(String, i32)>) -> Option<()> {
+    let topic_partitions =
+        only.map(|(topic, index)| vec![TopicPartitions { topic: topic.into(), partitions: vec![index] }]);
+    let request = ElectLeadersRequest { election_type: 0, topic_partitions, timeout_ms: REQUEST_TIMEOUT_MS };
+    client.call(Target::Broker(broker.id), 2, &request, |answer| check(answer.error_code)).ok()
+}
+
+/// Gives a partition of any topic, also an internal one, other replicas or another order of them. Returns the partition.
+fn move_replicas(world: &World, client: &mut Client<'_>, keeps_brokers: bool) -> Option<(String, i32)> {
     let topics = client.topics(Target::Any).ok()?;
     let random = &mut client.random;
-    let (name, partitions) = topics.iter().choose(random)?;
+    let chosen = topics.iter().filter(|(name, _)| name.starts_with(world.settings.moved_topics));
+    let (name, partitions) = chosen.choose(random)?;
     let partition = partitions.choose(random)?;
     let mut replicas = Vec::from_iter(world.cluster.brokers.iter().map(|broker| broker.id));
+    replicas.retain(|id| !keeps_brokers || partition.replica_nodes.contains(id));
     replicas.shuffle(random);
     replicas.truncate(if name.starts_with("__") { 3 } else { world.settings.replicas });
     tracing::info!(name, partition.partition_index, ?replicas, "the operator moves replicas");
@@ -129,7 +138,7 @@ fn move_replicas(world: &World, client: &mut Client<'_>) -> Option<()> {
     let answer = client.call(Target::Any, 0, &request, |answer| {
         check(answer.error_code).and_then(|()| check(answer.responses[0].partitions[0].error_code))
     });
-    answer.ok()
+    answer.ok().map(|()| (name.clone(), partition.partition_index))
 }
 
 /// If the last replica in sync has lost its log, its broker does not start. The manual then asks for an unclean election.

@@ -95,8 +95,7 @@ pub(crate) fn post(world: &World, version: i64) -> Value {
     json!({"url": format!("{}/receiver?version={version}", world.services.url())})
 }
 
-/// Writes the table of names, and applies the pipeline.
-pub(crate) fn apply(world: &World, client: &mut Client<'_>) {
+pub(crate) fn write_names(world: &World, client: &mut Client<'_>) {
     // Over a slow link, one fetch of the table takes seconds.
     let padding = if world.settings.link == Link::default() { 0 } else { 900_000 };
     let names =
@@ -114,6 +113,9 @@ pub(crate) fn apply(world: &World, client: &mut Client<'_>) {
         );
         written.map_err(|failure| format!("{failure:?}"))
     });
+}
+
+pub(crate) fn apply(world: &World) {
     let request = apply_request(world);
     let apply = || admin::post(&world.cluster.brokers[0], "/v1/pipelines", &request);
     eventually(&world.cluster, "the pipeline is not applied", apply);

@@ -9,6 +9,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use simulated_machines::{Link, Timing};
 
 use crate::faults::Fault;
+use crate::history::EVENTS;
 use crate::operator::Chore;
 
 /// How bad the faults are. The better the weather, the more the checks demand.
@@ -47,6 +48,9 @@ pub(crate) struct Settings {
     pub(crate) keys: usize,
     pub(crate) parallelism: u32,
     pub(crate) chores: Vec<Chore>,
+    pub(crate) chore_interval: Duration,
+    /// The beginning of the names of the topics whose replicas and leaders are moved.
+    pub(crate) moved_topics: &'static str,
     pub(crate) has_transactions: bool,
     pub(crate) has_group: bool,
     pub(crate) has_tiering: bool,
@@ -104,14 +108,16 @@ impl Settings {
             }
             35..45 if settings.padding_bytes_max < 1000 => {
                 settings.config.retain(|(key, _)| *key != "replica.lag.time.max.ms");
+                let bytes_per_second = one_of(random, &[1e5, 3e5]);
                 settings.link =
-                    Link { cut_share: 0.0, delay_max: Duration::from_millis(40), bytes_per_second: 3e5 };
+                    Link { cut_share: 0.0, delay_max: Duration::from_millis(40), bytes_per_second };
             }
             // A few kinds of faults meet each other more often than many.
             45..75 => {
                 let others = Fault::ALL.sample(random, 2).copied();
                 settings.faults = others.chain([one_of(random, &[Fault::Hang, Fault::Kill])]).collect();
             }
+            75..92 if settings.nodes > 1 => settings.make_restless(random),
             _ => {}
         }
         settings
@@ -138,7 +144,7 @@ impl Settings {
                 stall_chance,
                 preemption_chance: stall_chance * one_of(random, &[0.0, 1.0, 3.0]),
                 stall_max: Duration::from_millis(stall_ms),
-                rare_stall_chance: one_of(random, &[0.0, 1e-4, 4e-4]),
+                rare_stall_chance: one_of(random, &[0.0, 1e-4, 4e-4, 1e-3]),
             },
             nodes,
             cores: one_of(random, &[1, 2, 4]),
@@ -155,6 +161,8 @@ impl Settings {
             keys: one_of(random, &[20, 1000]),
             parallelism: one_of(random, &[1, 2]),
             chores: some_of(random, &Chore::ALL),
+            chore_interval: Duration::from_secs(3),
+            moved_topics: "",
             has_transactions: random.random(),
             has_group: random.random(),
             has_tiering: random.random_bool(0.3),
@@ -171,8 +179,26 @@ impl Settings {
         self.timing.stall_max = self.timing.stall_max.min(Duration::from_millis(5));
         self.timing.rare_stall_chance = 0.0;
         if weather == Weather::Calm {
-            self.chores.retain(|chore| ![Chore::MoveReplicas, Chore::ElectLeaders].contains(chore));
+            self.chores.retain(|chore| {
+                ![Chore::MoveReplicas, Chore::MoveLeader, Chore::ElectLeaders].contains(chore)
+            });
         }
+    }
+
+    /// The leaders of one topic move all the time, while parts of the brokers lag. No broker goes down, so a seed has many
+    /// more changes of leader than one with crashes.
+    fn make_restless(&mut self, random: &mut SmallRng) {
+        let moves = [Chore::MoveLeader, Chore::MoveReplicas];
+        self.chores = moves.into_iter().filter(|_| random.random_bool(0.7)).collect();
+        self.chore_interval = Duration::from_millis(one_of(random, &[100, 400]));
+        self.moved_topics = one_of(random, &["__consumer_offsets", "__transaction_state", "__state", EVENTS]);
+        let lags = [Fault::StarvedThreads, Fault::SlowDisk, Fault::HoldConnections];
+        self.faults = lags.sample(random, 2).copied().collect();
+        self.timing.rare_stall_chance = one_of(random, &[1e-4, 1e-3]);
+        (self.has_transactions, self.has_tiering) = (true, self.moved_topics == EVENTS);
+        self.segment_ms = self.has_tiering.then_some("2000").or(self.segment_ms);
+        self.config.retain(|(key, _)| !key.starts_with("remote."));
+        self.config.push(("remote.log.manager.task.interval.ms", "500"));
     }
 
     pub(crate) fn has_backups(&self) -> bool {

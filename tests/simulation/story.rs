@@ -191,9 +191,6 @@ impl World {
     }
 
     fn prepare(&self) {
-        self.machines().for_each(|from| {
-            self.machines().filter(|to| *to != from).for_each(|to| self.mend_link(from, to))
-        });
         until_ready(&self.cluster);
         let mut client = Client::new(&self.cluster);
         for topic in [EVENTS, ROWS, PAYMENTS, pipeline::NAMES] {
@@ -203,7 +200,14 @@ impl World {
             });
         }
         if !self.settings.stages.is_empty() {
-            pipeline::apply(self, &mut client);
+            pipeline::write_names(self, &mut client);
+        }
+        // Over a slow link, a large batch would take longer than its request may.
+        self.machines().for_each(|from| {
+            self.machines().filter(|to| *to != from).for_each(|to| self.mend_link(from, to))
+        });
+        if !self.settings.stages.is_empty() {
+            pipeline::apply(self);
         }
         eventually(&self.cluster, "the new cluster is not whole", || checks::is_healed(self));
     }

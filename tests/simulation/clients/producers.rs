@@ -19,6 +19,8 @@ use crate::story::World;
 
 /// The chance that a batch arrives again after a pause, like a request that the network has held up.
 const REPEAT_CHANCE: f64 = 0.1;
+/// In a long pause, it arrives again and again, so that each leader of that time gets it.
+const REPEAT_INTERVAL: Duration = Duration::from_millis(600);
 const TRANSACTION_TIMEOUT_MS: i32 = 10_000;
 
 pub(super) fn init_producer_id(
@@ -70,12 +72,16 @@ pub(super) fn run(world: &World, topic: &'static str, producer: usize) {
         }
         let (last, _) = batches.back().cloned().expect("there is one");
         deliver(world, &mut client, ((topic, index), producer), batches);
-        sleep(about(&mut client.random, world.settings.write_interval));
-        if client.random.random_bool(REPEAT_CHANCE) || world.settings.write_interval > Duration::from_secs(1)
-        {
-            // The checks find it if it is stored again.
-            let request = produce_request((topic, index), &last, None);
-            let _ = client.call(Target::Leader((topic, index)), 11, &request, base_offset);
+        let mut pause = about(&mut client.random, world.settings.write_interval);
+        while !pause.is_zero() {
+            let step = pause.min(REPEAT_INTERVAL);
+            sleep(step);
+            pause -= step;
+            if step == REPEAT_INTERVAL || client.random.random_bool(REPEAT_CHANCE) {
+                // The checks find it if it is stored again.
+                let request = produce_request((topic, index), &last, None);
+                let _ = client.call(Target::Leader((topic, index)), 11, &request, base_offset);
+            }
         }
     }
 }

@@ -51,10 +51,12 @@ pub(super) fn run(world: &World) {
             ((PAYMENTS, partition), Record { value: Some(value(world, random, &id)), key: id })
         }));
         let (commits, pause) = (random.random_bool(0.75), about(random, world.settings.write_interval));
+        // The pause lies within the transaction, or behind it.
+        let within = if random.random() { pause } else { Duration::ZERO };
         let transaction = Transaction { records: records.clone(), is_committed: Some(false) };
         world.history.lock().transactions.push(transaction);
         let ended = producer.write(&records, number as i64).and_then(|()| {
-            sleep(pause);
+            sleep(within);
             world.history.lock().transactions[number].is_committed = (!commits).then_some(false);
             producer.end(commits)
         });
@@ -74,6 +76,7 @@ pub(super) fn run(world: &World) {
             producer.id = init_producer_id(&mut producer.client, Some(PAYER));
             producer.sequences.clear();
         }
+        sleep(pause - within);
     }
 }
 
