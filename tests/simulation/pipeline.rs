@@ -7,18 +7,18 @@ use std::sync::OnceLock;
 use millstream_runtime::engine::EngineConfig;
 use millstream_runtime::loader::PluginEngine;
 use serde_json::{Map, Value, json};
-use simulated_machines::{Content, Link, Machine, outside};
+use simulated_machines::{Content, Machine, outside};
 
 use crate::admin;
 use crate::clients::GROUPS;
 use crate::history::{EVENTS, PAYMENTS, ROWS};
-use crate::kafka::{Client, ProducerId, Record, Target, base_offset, batch_of, produce_request};
+use crate::kafka::{Client, Failure, ProducerId, Record, Target, base_offset, batch_of, produce_request};
 use crate::story::{World, eventually};
 
 pub(crate) const NAME: &str = "shop";
 /// Each stage writes the topic `shop.NAME`.
 pub(crate) const PARTS: [&str; 8] = ["copy", "counts", "totals", "paid", "query", "lookup", "join", "sink"];
-/// The table that `lookup` and `join` read. It is written once, before the pipeline starts.
+/// The table that `lookup` and `join` read. Their rows are written before the pipeline starts.
 pub(crate) const NAMES: &str = "names";
 /// The cache of machine code on each simulated machine. A simulated node can't start the process that compiles.
 pub(crate) const COMPILED_DIR: &str = "/compiled";
@@ -95,27 +95,26 @@ pub(crate) fn post(world: &World, version: i64) -> Value {
     json!({"url": format!("{}/receiver?version={version}", world.services.url())})
 }
 
-pub(crate) fn write_names(world: &World, client: &mut Client<'_>) {
-    // Over a slow link, one fetch of the table takes seconds.
-    let padding = if world.settings.link == Link::default() { 0 } else { 900_000 };
-    let names =
-        (0..GROUPS).map(|group| (group, format!("name {group}"))).chain([(GROUPS, "x".repeat(padding))]);
-    let names = Vec::from_iter(
-        names.map(|(group, name)| Record { key: group.to_string(), value: Some(json!(name).to_string()) }),
-    );
-    let (partition, batch) = ((NAMES, 0), batch_of(&names, ProducerId { id: -1, epoch: -1 }, -1, false));
-    eventually(&world.cluster, "the names are not written", || {
-        let written = client.call(
-            Target::Leader(partition),
-            11,
-            &produce_request(partition, &batch, None),
-            base_offset,
-        );
-        written.map_err(|failure| format!("{failure:?}"))
-    });
+fn write_names(client: &mut Client<'_>, names: impl Iterator<Item = (i64, String)>) -> Result<i64, Failure> {
+    let record = |(group, name): (i64, String)| Record {
+        key: group.to_string(),
+        value: Some(json!(name).to_string()),
+    };
+    let batch = batch_of(&Vec::from_iter(names.map(record)), ProducerId { id: -1, epoch: -1 }, -1, false);
+    client.call(Target::Leader((NAMES, 0)), 11, &produce_request((NAMES, 0), &batch, None), base_offset)
 }
 
-pub(crate) fn apply(world: &World) {
+/// Adds a row that no record looks up. Over a slow link, one fetch of it takes seconds, and so its answer may come too late.
+pub(crate) fn write_large_name(client: &mut Client<'_>) {
+    let _ = write_names(client, [(GROUPS, "x".repeat(900_000))].into_iter());
+}
+
+/// Writes the table of names, and applies the pipeline.
+pub(crate) fn apply(world: &World, client: &mut Client<'_>) {
+    eventually(&world.cluster, "the names are not written", || {
+        let names = (0..GROUPS).map(|group| (group, format!("name {group}")));
+        write_names(client, names).map_err(|failure| format!("{failure:?}"))
+    });
     let request = apply_request(world);
     let apply = || admin::post(&world.cluster.brokers[0], "/v1/pipelines", &request);
     eventually(&world.cluster, "the pipeline is not applied", apply);

@@ -200,14 +200,14 @@ impl World {
             });
         }
         if !self.settings.stages.is_empty() {
-            pipeline::write_names(self, &mut client);
+            pipeline::apply(self, &mut client);
         }
-        // Over a slow link, a large batch would take longer than its request may.
+        // Over a slow link, the plugins would take longer than a request may.
         self.machines().for_each(|from| {
             self.machines().filter(|to| *to != from).for_each(|to| self.mend_link(from, to))
         });
-        if !self.settings.stages.is_empty() {
-            pipeline::apply(self);
+        if self.settings.link != Link::default() {
+            pipeline::write_large_name(&mut client);
         }
         eventually(&self.cluster, "the new cluster is not whole", || checks::is_healed(self));
     }
