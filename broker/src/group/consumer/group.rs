@@ -287,6 +287,10 @@ impl ConsumerGroup {
         let member = self.members.get_mut(id).expect("only members have partitions");
         if let Some(owned) = owned {
             member.has_confirmed = owned.iter().eq(member.current.assigned.keys());
+            // The member may have given these up to this coordinator's successor. Only a write shows that it has none.
+            if member.current.assigned.keys().any(|partition| !owned.contains(partition)) {
+                member.snapshot = self.outbox.mark(Key::Current(id.clone()));
+            }
         }
         std::mem::replace(&mut member.is_told, true) && member.has_confirmed
     }

@@ -52,6 +52,23 @@ fn a_heartbeat_that_changes_nothing_writes_nothing_and_waits_for_no_write() {
     assert!(bench.take(revocation).is_some() && bench.take(repeated).is_some());
 }
 
+/// Symptom: two members owned a partition. Cause: one had given it up to the next coordinator, and then reached the one
+/// before, which was cut off and handed it back. Fix: a member gets partitions only after a write.
+#[test]
+fn a_coordinator_that_can_not_write_hands_out_no_partition() {
+    let mut old = bench(2);
+    let mut a = Client::joined(&mut old, "a");
+    a.beat(&mut old);
+    let mut next = failed_over(&old, 2);
+    a.beat(&mut next);
+    Client::joined(&mut next, "b");
+    a.beat(&mut next);
+    assert_eq!(a.owned.len(), 1);
+    old.auto_append = false;
+    let token = send(&mut old, &a);
+    old.assert_parked(token);
+}
+
 #[test]
 fn members_that_join_during_a_write_share_the_next() {
     let mut bench = bench(4);
