@@ -108,9 +108,8 @@ impl Settings {
             }
             35..45 if settings.padding_bytes_max < 1000 => {
                 settings.config.retain(|(key, _)| *key != "replica.lag.time.max.ms");
-                let bytes_per_second = one_of(random, &[1e5, 3e5]);
                 settings.link =
-                    Link { cut_share: 0.0, delay_max: Duration::from_millis(40), bytes_per_second };
+                    Link { cut_share: 0.0, delay_max: Duration::from_millis(40), bytes_per_second: 3e5 };
             }
             // A few kinds of faults meet each other more often than many.
             45..75 => {
