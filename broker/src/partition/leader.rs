@@ -368,11 +368,13 @@ impl Leader {
         let (leader_end, is_possible) = (self.flushed, flushed <= self.next_offset);
         let Some(follower) = self.followers.get_mut(&id).filter(|_| is_possible) else { return false };
         follower.flushed = follower.flushed.max(Some(flushed));
+        let since = follower.behind_since.unwrap_or(now);
         follower.behind_since = match follower.last_report {
             _ if flushed >= leader_end => None,
-            // The follower has all that the leader had at its last report, and lacks only newer records.
-            Some((then, end)) if flushed >= end => Some(then),
-            _ => follower.behind_since.or(Some(now)),
+            // The follower has all that the leader had at its last report, and lacks only newer records. These may have
+            // come long after that report.
+            Some((then, end)) if flushed >= end => Some(since.max(then)),
+            _ => Some(since),
         };
         follower.last_report = Some((now, leader_end));
         self.advance()

@@ -186,6 +186,19 @@ fn a_follower_leaves_the_isr_when_it_lags_and_enters_it_when_it_has_caught_up() 
     assert!(!leader.flushed(Offset(11), at(121)));
 }
 
+/// Regression: after a quiet time, a follower reported the first of two commits. Its lag counted from its report before, so
+/// it left the ISR for a moment.
+#[test]
+fn a_quiet_time_is_no_lag_when_records_come_again() {
+    let mut leader = leader(&image(0, &[1, 2], &[1, 2]), 1, 0);
+    leader.replicated(BrokerId(2), Offset(0), at(0));
+    leader.assign(2);
+    leader.flushed(Offset(2), at(100));
+    leader.replicated(BrokerId(2), Offset(1), at(100));
+    assert_eq!(leader.propose_isr(at(110), LAG_MAX), None);
+    assert_eq!(leader.propose_isr(at(111), LAG_MAX).unwrap().isr, [BrokerId(1)]);
+}
+
 /// Regression: nothing was written, so no follower seemed to lag. The new leader waited forever for one that never
 /// connected, and groups were not loaded.
 #[test]
