@@ -107,8 +107,10 @@ impl LogDirs {
         self.discard_outdated(&list, metadata).await?;
         let registered = metadata.image().broker(metadata.node_id()).map(|broker| broker.epoch);
         let absent = list.absent(&self.ids);
-        // A log dir that was emptied has a new id. One with its old id may just not have got a log yet.
-        let is_new = |(dir, id): (&LogDir, &Uuid)| dir.log_count() == 0 && !list.names(*id);
+        // A log dir that was emptied has a new id, unless a salvage has done that. Any other just has not got a log yet.
+        let is_new = |(dir, id): (&LogDir, &Uuid)| {
+            dir.log_count() == 0 && (!list.names(*id) || was_damaged(dir.path()))
+        };
         let may_have_lost =
             !self.damaged.is_empty() || !absent.is_empty() || self.opened.iter().zip(&self.ids).any(is_new);
         let mut missing = self.missing(metadata);
@@ -208,6 +210,13 @@ impl LogDirs {
         }
         missing
     }
+}
+
+/// True if damaged files were moved aside in this log dir, or if it can't be listed.
+fn was_damaged(dir: &Path) -> bool {
+    let is_aside =
+        |entry: fs::DirEntry| entry.file_name().as_encoded_bytes().starts_with(DAMAGED_DIR_PREFIX.as_bytes());
+    fs::read_dir(dir).map_or(true, |mut entries| entries.any(|entry| entry.map_or(true, is_aside)))
 }
 
 /// True if this broker is in the ISR, and others are too.

@@ -187,6 +187,13 @@ async fn a_log_dir_that_never_had_a_log_is_not_lost() {
     second.stop().await;
     log_dirs(&dir).iter().for_each(|log_dir| swap(log_dir, &log_dir.with_extension("copy")));
 
+    // A salvage that finds nothing leaves such a log dir, too, beside the damaged files.
+    let aside = log_dirs(&dir)[0].join(".damaged-1");
+    fs::create_dir(&aside).unwrap();
+    let refused =
+        Node::start_on(&dir, &[("node.id", "2")]).await.err().expect("another replica may have more");
+    assert!(refused.to_string().starts_with("the logs of a-0 are lost"), "{refused}");
+    fs::remove_dir(aside).unwrap();
     let second = Node::start_on(&dir, &[("node.id", "2")]).await.unwrap();
     second.until_leading("a").await;
     assert_eq!(second.produce("a", batch(&["x"])).await.error_code, ErrorCode::NONE);
