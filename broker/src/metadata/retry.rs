@@ -32,6 +32,9 @@ impl Metadata {
                     was_retried = true;
                     let _ = tokio::time::timeout(RETRY_INTERVAL, self.until_other_controller(known)).await;
                 }
+                Err(error @ ProposeError::NotController { .. }) if was_retried => {
+                    return Err(ProposeError::Unknown(format!("it has failed, and then {error}")));
+                }
                 done => return Ok((done?, was_retried)),
             }
         }
@@ -52,7 +55,8 @@ fn is_retryable(command: &Command) -> bool {
         | Command::ReassignPartition { .. }
         | Command::FenceBrokers { .. }
         | Command::Tier(_)
-        // The first attempt has changed the version.
+        // The first attempt has changed the version. A new document that is deleted meanwhile returns, as after a retry
+        // of the client.
         | Command::PutDocument { expected_version: Some(_), .. }
         | Command::PutComparedDocument { .. }
         // The block of the first attempt is never used.
@@ -83,12 +87,20 @@ pub(super) fn outcome_of_retry(
     let Err(rejection) = &response else { return Ok(response) };
     if let Command::PutDocument { kind, name, bytes, expected_version: Some(expected_version) }
     | Command::PutComparedDocument { kind, name, bytes, expected_version, .. } = command
-        && let Some(stored) = image.document(kind, name).filter(|stored| stored.version > *expected_version)
     {
-        return match *stored.bytes == **bytes {
-            true => Ok(Ok(Response::DocumentPut { version: stored.version })),
-            false => Err(ProposeError::Unknown("it has failed, and another change has followed".to_owned())),
-        };
+        match image.document(kind, name) {
+            Some(stored) if stored.version <= *expected_version => {}
+            Some(stored) if *stored.bytes == **bytes => {
+                return Ok(Ok(Response::DocumentPut { version: stored.version }));
+            }
+            // It never had that version.
+            None if !(1..=image.next_document_version).contains(expected_version) => {}
+            _ => {
+                return Err(ProposeError::Unknown(
+                    "it has failed, and another change has followed".to_owned(),
+                ));
+            }
+        }
     }
     let was_done = match (command, rejection) {
         (Command::CreateTopic { name, topic_id, .. }, Rejection::TopicExists(_)) => {
@@ -143,6 +155,10 @@ mod tests {
         assert!(matches!(stored, Ok(Ok(Response::DocumentPut { version: 1 }))), "{stored:?}");
         let hidden = outcome(&own, &[own.clone(), put("a", b"other", None)]);
         assert!(matches!(hidden, Err(ProposeError::Unknown(_))), "{hidden:?}");
+        let Command::PutDocument { kind, .. } = own.clone() else { unreachable!() };
+        let delete = Command::DeleteDocument { kind, name: "a".to_owned(), expected_version: None };
+        let deleted = outcome(&put("a", b"next", Some(1)), &[own.clone(), delete]);
+        assert!(matches!(deleted, Err(ProposeError::Unknown(_))), "{deleted:?}");
         let refused = outcome(&put("a", b"own", Some(9)), &[own]);
         assert!(matches!(refused, Ok(Err(Rejection::DocumentVersion { .. }))), "{refused:?}");
         assert!(!is_retryable(&put("a", b"own", None)));
