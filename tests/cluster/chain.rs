@@ -130,6 +130,8 @@ fn plugins_of_all_kinds_continue_when_a_broker_dies() {
         };
         let all = until_equal(missing, 0);
         assert!(all, "these are lost: {:?}", chain.missing);
+        // librdkafka 2.16 can deadlock while the brokers hand their partitions over, and then never closes.
+        drop(chain);
         cluster.stop();
     });
 }
