@@ -32,6 +32,12 @@ pub const ORDER_HEADER: &str = "__order";
 pub const NUMBER_HEADER: &str = "__by.number";
 /// Tells a join what the row of a stage's table shows about a key like `1.10` or `null`: `text` or `doubt`.
 pub const FOUND_HEADER: &str = "__by.found";
+/// Says how to read a key like `"x"` or `{"k":7}` in a table that a stage writes: as `text` or as `json`. A tombstone has no row
+/// that shows this, so it deletes the row with its bytes in both readings.
+pub const READING_HEADER: &str = "__by.reading";
+/// In a record whose field is compared with the keys of a stage's table, the field of which that stage makes them. The join
+/// may have stored rows before the table had that writer.
+pub const FIELD_HEADER: &str = "__by.field";
 /// The key that a record had before the shuffle of a join gave it its plain key.
 pub const WRITTEN_HEADER: &str = "__by.written";
 /// The JSON that stands for a large value that an UPDATE has left alone.

@@ -199,6 +199,10 @@ impl Held {
         self.parts().nth(1).flatten()
     }
 
+    pub fn record_key(&self) -> Option<&[u8]> {
+        self.parts().nth(2).flatten()
+    }
+
     pub fn header(&self, name: &str) -> Option<&[u8]> {
         let mut parts = self.parts().skip(3);
         let mut headers = std::iter::from_fn(|| parts.next().zip(parts.next()));

@@ -16,10 +16,8 @@ pub const AS_TEXT: &[u8] = b"text";
 pub const IN_DOUBT: &[u8] = b"doubt";
 /// The same in the first edition, for a key like `"x"`. The text x finds it if no row has that key.
 pub const MAY_BE_JSON: &[u8] = b"quotes";
-/// Says how to read a key like `"x"` or `{"k":7}` in a table that a stage writes: [`AS_TEXT`] or [`AS_JSON`]. A tombstone has
-/// no row that shows this, so it deletes the row with its bytes in both readings.
-pub const READING_HEADER: &str = "__by.reading";
-/// A producer has written the key, and means the value in it.
+/// In [`READING_HEADER`](millstream_sdk::description::READING_HEADER): a producer has written the key, and means the value in
+/// it.
 pub const AS_JSON: &[u8] = b"json";
 
 /// Returns the JSON of each value of a key that is an array.

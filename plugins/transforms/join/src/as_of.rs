@@ -3,13 +3,15 @@
 //! A record waits until event time has passed it, so that all earlier versions have arrived. Versions are never deleted,
 //! so a record of any age gets the right one.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use millstream_sdk::description::READING_HEADER;
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 use record_gate::{Held, Waiting, order_of};
 use table_rows::shuffle::{Change, Envelopes};
-use table_rows::{MadeWith, STEP_BYTES, STEP_ROWS, WORK, changed, check_whole, prefix_of};
+use table_rows::{MadeWith, STEP_BYTES, STEP_ROWS, WORK, changed, check_whole, plain_key, prefix_of};
 
 use crate::IGNORED_RECORDS;
 use crate::config::Plan;
@@ -32,7 +34,7 @@ pub(crate) struct AsOf {
     envelopes: Envelopes,
     /// By key as it is spelled, the latest first, as [`Written::stored`] texts.
     versions: State<Bytes>,
-    /// By a key like `1.1`, its other spellings that have versions, like `1.10`.
+    /// By a key like `1.1`, its other spellings that have versions, like `1.10` or `"1.1"`.
     spellings: State<BTreeSet<Vec<u8>>>,
     /// By version and origin, the last place of the records that had a number. By version and `!`, the lane of those that
     /// have lost their origin, or nothing if they have several.
@@ -89,20 +91,38 @@ impl AsOf {
 
     fn add_version(&mut self, record: &Record<'_>, key: &[u8], value: &str) -> Result<()> {
         let (written, at) = (Written::of(record), record.timestamp());
-        let version = version_key(&prefix_of(written.spelling().unwrap_or(key)), at);
+        // In a stage's table, `"x"` is a text or the JSON of x. A tombstone does not show which, so both are stored by their bytes.
+        let json = written.json().filter(|_| record.header(READING_HEADER).is_some());
+        let spelling = json.or(written.spelling());
+        let version = version_key(&prefix_of(spelling.unwrap_or(key)), at);
         if self.is_replaced(&version, record)?
             || (self.answered.get(prefix_of(key))? >= Some(at) && !self.plan.takes_late(at)?)
         {
             return Ok(());
         }
         self.check_tie(&version, record, value)?;
-        if let Some(spelling) = written.spelling() {
+        if let Some(bytes @ [b'"' | b'{', ..]) = json.or(written.text()) {
+            self.end_version_of_producer(bytes, at)?;
+        }
+        if let Some(spelling) = spelling {
             let mut known = self.spellings.get(prefix_of(key))?.unwrap_or_default();
             if known.insert(spelling.to_vec()) {
                 self.spellings.put(prefix_of(key), known)?;
             }
         }
-        self.versions.put(version, Bytes::from(&*written.without_key().stored(value)))
+        self.versions.put(version, Bytes::from(&*written.stored(value)))
+    }
+
+    /// Ends the version that a key had before its table had a writer. That one is stored by its plain key.
+    fn end_version_of_producer(&mut self, key: &[u8], at: i64) -> Result<()> {
+        let prefix = prefix_of(&plain_key(key, true)?);
+        if self
+            .version_at(&prefix, at)?
+            .is_some_and(|(_, stored)| Written::split(&stored).0.json() == Some(key))
+        {
+            self.versions.put(version_key(&prefix, at), DELETED.into())?;
+        }
+        Ok(())
     }
 
     /// Notes the place of a version. Returns true if a later record of its origin, with the same time, has overtaken it.
@@ -162,27 +182,33 @@ impl AsOf {
             return Ok(DELETED.into());
         }
         self.answered.update(shortest, |latest| held.at.max(latest.unwrap_or(0)))?;
-        for prefix in own.spelling().map(prefix_of).as_deref().into_iter().chain([shortest]) {
-            if let Some((_, partner)) = self.partner_in(prefix, held.at, own)? {
+        // A text with quotes may have the bytes of its key.
+        let spellings = own.json().filter(|key| key.starts_with(b"\"")).into_iter().chain(own.spelling());
+        for prefix in spellings.map(|spelling| Cow::Owned(prefix_of(spelling))).chain([shortest.into()]) {
+            if let Some((_, partner)) = self.partner_in(&prefix, held, own)? {
                 return Ok(partner);
             }
         }
         let mut others = Vec::new();
-        if own.is_number() {
-            for spelling in self.spellings.get(shortest)?.unwrap_or_default() {
-                others.extend(self.partner_in(&prefix_of(&spelling), held.at, own)?);
-            }
+        for spelling in self.spellings.get(shortest)?.unwrap_or_default() {
+            others.extend(self.partner_in(&prefix_of(&spelling), held, own)?);
         }
         Ok(others.into_iter().min().map_or_else(|| DELETED.into(), |(_, latest)| latest))
     }
 
-    /// Returns the version that one spelling of a key had at a time, if that equals the record's key and is no delete.
-    fn partner_in(&self, prefix: &[u8], at: i64, own: Written<'_>) -> Result<Option<Version>> {
-        let earlier = self.versions.range(version_key(prefix, at), [prefix, b"!"].concat())?;
-        let Some((key, stored)) = earlier.expecting(1).next().transpose()? else { return Ok(None) };
+    /// Returns the version that one spelling of a key had at a record's time, if that equals the record's key and is no delete.
+    fn partner_in(&self, prefix: &[u8], held: &Held, own: Written<'_>) -> Result<Option<Version>> {
+        let Some((key, stored)) = self.version_at(prefix, held.at)? else { return Ok(None) };
         let (written, value) = Written::split(&stored);
-        let is_partner = value != DELETED.as_bytes() && own.equals(written)?;
+        let is_partner = value != DELETED.as_bytes()
+            && own.finds(held.record_key().unwrap_or_default(), written, value)?;
         Ok(is_partner.then(|| (key[prefix.len()..].to_vec(), value.to_vec())))
+    }
+
+    /// Returns the entry of the latest version up to a time.
+    fn version_at(&self, prefix: &[u8], at: i64) -> Result<Option<(Vec<u8>, Bytes)>> {
+        let earlier = self.versions.range(version_key(prefix, at), [prefix, b"!"].concat())?;
+        earlier.expecting(1).next().transpose()
     }
 }
 

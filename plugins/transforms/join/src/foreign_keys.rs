@@ -2,10 +2,12 @@
 //!
 //! The shuffle names the latter in a header. Under the legacy rules it does not, and columns are paired by position.
 
+use millstream_sdk::description::FIELD_HEADER;
 use millstream_sdk::prelude::*;
 use table_rows::columns::{
     COLUMNS_HEADER, SELECTED_HEADER, places_of_listed, places_of_namesakes, places_of_selected, values_of,
 };
+use table_rows::key_field::KeyField;
 use table_rows::{names_in_key, plain_key};
 
 /// The keys of the store: the columns of the last foreign key, those of the last referenced key, and a mark that two
@@ -13,6 +15,8 @@ use table_rows::{names_in_key, plain_key};
 const FOREIGN: &str = "foreign";
 const REFERENCED: &str = "referenced";
 const FITS: &str = "fits";
+/// The key for the field of which a stage makes the referenced keys.
+const FIELD: &str = "field";
 
 pub(crate) struct ForeignKeys {
     by: Vec<String>,
@@ -65,10 +69,27 @@ impl ForeignKeys {
 
     /// Checks the value of a foreign key's only field. `key` is its plain form.
     pub(crate) fn note(&mut self, record: &Record<'_>, json: &str, key: &str) -> Result<()> {
+        if let Some(field) = record.header(FIELD_HEADER).and_then(|header| header.value)
+            && self.columns.get(FIELD)?.is_none_or(|noted| noted.iter().map(String::as_bytes).ne([field]))
+        {
+            self.columns.put(FIELD, vec![str::from_utf8(field)?.to_owned()])?;
+        }
         if record.header(COLUMNS_HEADER).is_none() || !self.is_unchecked()? {
             return Ok(());
         }
         self.check(FOREIGN, &plain_key(key.as_bytes(), false)?, names_in_key(json.as_bytes())?)
+    }
+
+    /// True if a referenced row shows that its written key is made of another value than the `wanted` one.
+    pub(crate) fn is_of_other_value(&self, (key, row): (&[u8], &str), wanted: &[u8]) -> Result<bool> {
+        let Some(field) = self.columns.get(FIELD)?.and_then(|mut noted| noted.pop()) else {
+            return Ok(false);
+        };
+        Ok(match KeyField::of(key, row.as_bytes(), &field) {
+            KeyField::Null => true,
+            KeyField::Text(text) => text.as_bytes() != wanted,
+            KeyField::Other | KeyField::Unknown => false,
+        })
     }
 
     /// Deletes the notes, for a partition whose last row has left.

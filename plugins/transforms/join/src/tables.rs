@@ -3,11 +3,11 @@
 //! A result has the key of its row in the main table, and that key decides its partition. So only one task ever writes it,
 //! even if its foreign key changes. For that, each partition has all rows of a table that a foreign key refers to.
 
-use millstream_sdk::description::{FOUND_HEADER, Origin, ROW_HEADER, WRITTEN_HEADER};
+use millstream_sdk::description::{FOUND_HEADER, Origin, READING_HEADER, ROW_HEADER, WRITTEN_HEADER};
 use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, Expected, JsonFields};
 use serde::{Deserialize, Serialize};
-use table_rows::columns::{AS_JSON, AS_TEXT, COLUMNS_HEADER, IN_DOUBT, MAY_BE_JSON, READING_HEADER};
+use table_rows::columns::{AS_JSON, AS_TEXT, COLUMNS_HEADER, IN_DOUBT, MAY_BE_JSON};
 use table_rows::key_field::doubt_about;
 use table_rows::{
     MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, check_same_partition, check_same_table,
@@ -253,11 +253,7 @@ impl Tables {
     fn partner_of(&self, row: &Row) -> Result<Option<Row>> {
         let Some(key) = row.foreign_key.as_ref().map(String::as_bytes) else { return Ok(None) };
         let partners = &self.rows[OTHER];
-        let unless_in_doubt = |key: &[u8]| match partners.get(key)? {
-            Some(Row { found: Found::InDoubt, .. }) => Err(Error::stop(doubt_about(key))),
-            partner => Ok(partner),
-        };
-        if let Some(partner) = if key == b"null" { unless_in_doubt(key)? } else { partners.get(key)? } {
+        if let Some(partner) = self.partner_at(key, key)? {
             return Ok(Some(partner));
         }
         if !ignores_quotes()
@@ -266,12 +262,35 @@ impl Tables {
             return Ok(Some(partner));
         }
         if row.is_number {
-            return self.padded.get(key)?.iter().flatten().min().map_or(Ok(None), |key| unless_in_doubt(key));
+            let mut spellings = self.padded.get(key)?.unwrap_or_default();
+            spellings.sort_unstable();
+            return spellings.iter().find_map(|padded| self.partner_at(padded, key).transpose()).transpose();
         }
         // A text that looks like JSON also equals the key with exactly its bytes.
         let partner = plain_key(key, false).map_or(Ok(None), |plain| partners.get(plain))?;
         Ok(partner
             .filter(|row| row.spelling.as_ref().is_some_and(|written| written.as_bytes() == prefix_of(key))))
+    }
+
+    /// Returns the referenced row with a plain key, unless it shows that this is made of another value than the `wanted` one.
+    fn partner_at(&self, key: &[u8], wanted: &[u8]) -> Result<Option<Row>> {
+        let Some(row) = self.rows[OTHER].get(key)? else { return Ok(None) };
+        let is_untyped = key != wanted || key == b"null";
+        if is_untyped && row.found == Found::InDoubt {
+            return Err(Error::stop(doubt_about(key)));
+        }
+        // The shuffle has not judged a row that was stored before its table had a writer.
+        let text = row.value.text();
+        if row.found.is_by_value() && (is_untyped || (row.spelling.is_some() && text.contains('\\'))) {
+            // A long spelling is only a hash.
+            let json = quoted(key);
+            let written =
+                row.spelling.as_ref().map(|of| of.split_once(':').map_or(&*json, |(_, bytes)| bytes));
+            if self.foreign_keys.is_of_other_value((written.map_or(key, str::as_bytes), text), wanted)? {
+                return Ok(None);
+            }
+        }
+        Ok(Some(row))
     }
 
     fn replace(

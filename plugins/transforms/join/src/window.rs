@@ -171,14 +171,15 @@ impl Window {
         let Self { plan, waiting, pages, room, .. } = self;
         let partners = &plan.sides[1 - side].topic;
         let own = if cause.timer().is_some() { Written::in_headers(headers) } else { Written::of(cause) };
-        let (from, to) = plan.partner_times(held.at).into_inner();
+        let ((from, to), shuffled) = (plan.partner_times(held.at).into_inner(), queues.key);
         waiting.visit(partners, queues, &(from.max(*partners_from)..=to), next, |partner| {
             if !room.take(out) {
                 return Ok(false);
             }
             let pair = with_value(pages, partner, |written, other| {
                 let value = || plan.pair(side, held.value.as_ref().as_bytes(), other);
-                own.equals(written).map(|is_equal| is_equal.then(|| (own.shared_key(written), value())))
+                own.finds(shuffled, written, other)
+                    .map(|is_found| is_found.then(|| (own.shared_key(written), value())))
             })?;
             let Some((key, pair)) = pair.transpose()?.flatten() else { return Ok(true) };
             held.matched = true;

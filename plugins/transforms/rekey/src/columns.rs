@@ -69,11 +69,12 @@ impl Columns {
 
     /// Returns the field of which a stage makes the keys of a record's topic, if the record keeps its own key.
     fn key_field(&self, record: &Record<'_>) -> Option<&str> {
-        let known = self.topics.get(record.topic()).filter(|of| of.form != Form::Beginning);
-        match &known?.names[..] {
-            [field] => Some(field),
-            _ => None,
-        }
+        self.topics.get(record.topic())?.only_field()
+    }
+
+    /// Returns the same field of the other input.
+    pub(crate) fn key_field_of_other(&self, record: &Record<'_>) -> Option<&str> {
+        self.topics.iter().find(|(topic, _)| *topic != record.topic())?.1.only_field()
     }
 
     /// Returns what a row shows about its key, if a stage has made that of one field, and another field could misread it.
@@ -88,9 +89,16 @@ impl Columns {
     /// `None` if the row does not show that. The second edition stops then.
     pub(crate) fn is_json(&self, record: &Record<'_>, key: &[u8]) -> Result<Option<bool>> {
         let Some((field, row)) = self.key_field(record).zip(record.value()) else { return Ok(Some(false)) };
+        // Another writer may make its keys of another field.
+        let is_own_field = |name: &String| {
+            let members = str::from_utf8(row).ok().and_then(|row| json_members(row).ok());
+            name == field || members.is_some_and(|mut members| members.any(|(own, _)| own == **name))
+        };
         match KeyField::of(key, row, field) {
             KeyField::Text(text) if text.as_bytes() == key => Ok(Some(false)),
-            KeyField::Unknown if names_in_key(key)? == [field] => Ok(Some(true)),
+            KeyField::Unknown if matches!(&names_in_key(key)?[..], [name] if is_own_field(name)) => {
+                Ok(Some(true))
+            }
             // No other key has a second reading.
             KeyField::Unknown if plain_key(key, true)? == key || key.starts_with(b"[") => Ok(Some(false)),
             KeyField::Unknown if ignores_quotes() => Err(Error::stop(doubt_about(key))),
@@ -208,6 +216,13 @@ fn names_of_array(record: &Record<'_>, known: Option<&Key>) -> Vec<String> {
 }
 
 impl Key {
+    fn only_field(&self) -> Option<&str> {
+        match &self.names[..] {
+            [field] if self.form != Form::Beginning => Some(field),
+            _ => None,
+        }
+    }
+
     fn mismatch(&self, key: &[u8]) -> Error {
         let shown: String = String::from_utf8_lossy(key).chars().take(100).collect();
         Error::reject(format!(

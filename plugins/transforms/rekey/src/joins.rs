@@ -1,14 +1,14 @@
 //! The keys with which records reach a join.
 
 use millstream_sdk::RecordBuilder;
-use millstream_sdk::description::{FOUND_HEADER, NUMBER_HEADER, WRITTEN_HEADER};
+use millstream_sdk::description::{
+    FIELD_HEADER, FOUND_HEADER, NUMBER_HEADER, READING_HEADER, WRITTEN_HEADER,
+};
 use millstream_sdk::prelude::*;
 use millstream_value::key::number_in;
 use millstream_value::key_field::KeyField;
 use record_identity::ignores_quotes;
-use table_rows::columns::{
-    AS_JSON, AS_TEXT, COLUMNS_HEADER, IN_DOUBT, MAY_BE_JSON, READING_HEADER, SELECTED_HEADER,
-};
+use table_rows::columns::{AS_JSON, AS_TEXT, COLUMNS_HEADER, IN_DOUBT, MAY_BE_JSON, SELECTED_HEADER};
 use table_rows::{has_only_null, plain_key, plainest_key, shuffle};
 
 use crate::columns::Columns;
@@ -31,20 +31,27 @@ pub(crate) fn event<'o, 'r>(
     key_type: KeyType,
     mut output: RecordBuilder<'o, 'r>,
 ) -> Result<RecordBuilder<'o, 'r>> {
-    let (mut keeps_order, mut is_null, mut field) = (true, has_only_null(key), None);
+    let has_types = !matches!(key_type, KeyType::Untold);
+    // Otherwise the join may be a plugin that knows none of the headers.
+    let reads_headers = has_types || !ignores_quotes();
+    let (mut keeps_order, mut is_text, mut is_json, mut field) = (true, false, false, None);
     let plain = match columns {
         None => plain_key(key, true)?,
         Some(columns) => {
             columns.check_twin(record, key)?;
-            let is_text = columns.knows_all() && columns.is_text(record, key);
-            // The versions of such a row would not meet its tombstone, which shows nothing.
+            is_text = (columns.knows_all() || (has_types && !is_own)) && columns.is_text(record, key);
             if is_own && is_text && columns.is_json(record, key)? == Some(true) {
-                return Err(not_plain(key));
+                // The versions of such a row would not meet its tombstone, which shows nothing.
+                if !reads_headers {
+                    return Err(not_plain(key));
+                }
+                (is_text, is_json) = (false, true);
             }
-            if is_own && matches!(key_type, KeyType::Other) {
-                field = columns.field_of_key(record, key)?;
+            if has_types && is_own {
+                field = columns.field_of_key(record, key)?.filter(|_| !is_text);
+            } else if has_types && let Some(name) = columns.key_field_of_other(record) {
+                output = output.header(FIELD_HEADER, name.to_owned());
             }
-            is_null = (is_null && !is_text) || field == Some(KeyField::Null);
             let plain = if is_text { key.to_vec() } else { columns.plain(record, key)? };
             let arranged = match columns.arrange(record, &plain) {
                 // The join has no version with such a key to end.
@@ -55,25 +62,37 @@ pub(crate) fn event<'o, 'r>(
             arranged.unwrap_or(plain)
         }
     };
-    // The first edition writes the key of a result as its records have it.
-    if plain != key && keeps_order && !ignores_quotes() {
+    if plain != key && keeps_order && reads_headers {
         output = output.header(WRITTEN_HEADER, key.to_vec());
+        if is_json {
+            output = output.header(READING_HEADER, AS_JSON);
+        }
     }
+    // A text like `"x"` meets the keys that have its bytes, and mean x.
+    let is_spelled = reads_headers && (is_text || plain.starts_with(b"\""));
+    let mut shared = is_spelled.then(|| plainest_key(&plain, true)).filter(|shared| *shared != plain);
     match field {
         Some(KeyField::Unknown) if ignores_quotes() => output = output.header(FOUND_HEADER, IN_DOUBT),
         // Release 0.4 compared bytes.
         Some(KeyField::Text(_) | KeyField::Unknown) => output = output.header(FOUND_HEADER, AS_TEXT),
+        _ if shared.is_some() => output = output.header(FOUND_HEADER, AS_TEXT),
         _ => {}
     }
-    Ok(match key_type {
-        KeyType::Number => output.header(NUMBER_HEADER, "").key(plain),
+    match key_type {
+        KeyType::Number => return Ok(output.header(NUMBER_HEADER, "").key(plain)),
         // No text is spelled like that.
-        KeyType::Other if is_null => output.header(NUMBER_HEADER, key.to_vec()).key(plain),
-        // All spellings of a number meet under its shortest one, and the join decides which of them are equal.
-        KeyType::Other if let Some(shortest) = shortened(&plain) => {
-            output.header(NUMBER_HEADER, plain).key(shortest)
+        KeyType::Other if field == Some(KeyField::Null) || (!is_text && has_only_null(key)) => {
+            return Ok(output.header(NUMBER_HEADER, key.to_vec()).key(plain));
         }
-        _ => output.key(plain),
+        // All spellings of a number meet under its shortest one, and the join decides which of them are equal.
+        KeyType::Other => {
+            shared = shortened(shared.as_ref().unwrap_or(&plain)).map(String::into_bytes).or(shared);
+        }
+        KeyType::Untold => {}
+    }
+    Ok(match shared {
+        Some(shared) => output.header(NUMBER_HEADER, plain).key(shared),
+        None => output.key(plain),
     })
 }
 
@@ -122,6 +141,9 @@ pub(crate) fn row<'o, 'r>(
     if columns.has_foreign_key() {
         let names = if is_everywhere && !is_text { columns.names_of(record, key)? } else { Vec::new() };
         output = output.header(COLUMNS_HEADER, serde_json::to_vec(&names)?);
+        if let Some(name) = columns.key_field_of_other(record) {
+            output = output.header(FIELD_HEADER, name.to_owned());
+        }
         if let Some(selected) =
             columns.selected(record).filter(|selected| is_everywhere && *selected != names)
         {

@@ -26,27 +26,29 @@ use std::collections::BTreeMap;
 use columns::Columns;
 use joins::KeyType;
 use millstream_sdk::description::{
-    CHANGE_HEADER, Description, FOUND_HEADER, Keys, NUMBER_HEADER, ROW_HEADER, Reads, WRITTEN_HEADER,
+    CHANGE_HEADER, Description, FIELD_HEADER, FOUND_HEADER, Keys, NUMBER_HEADER, READING_HEADER, ROW_HEADER,
+    Reads, WRITTEN_HEADER,
 };
 use millstream_sdk::prelude::*;
 use millstream_sdk::{FieldPath, JsonFields, RecordBuilder};
 use millstream_value::key::number_in;
 use record_identity::{By as Paths, Identity, Missing, key_of_value, key_part};
 use serde::Deserialize;
-use table_rows::columns::{COLUMNS_HEADER, READING_HEADER, SELECTED_HEADER};
+use table_rows::columns::{COLUMNS_HEADER, SELECTED_HEADER};
 use table_rows::shuffle::{Change, Envelopes, KEY_HEADER};
 use table_rows::twins;
 
 /// Stands for the record's own key in the place of a field.
 const OWN_KEY: &str = "$key";
 /// In a repartition topic, these headers give a record's key, source and originals, and mark a row. So no producer may set them.
-const HOST_HEADERS: [&str; 10] = [
+const HOST_HEADERS: [&str; 11] = [
     KEY_HEADER,
     "__by.source",
     "__by",
     ROW_HEADER,
     COLUMNS_HEADER,
     SELECTED_HEADER,
+    FIELD_HEADER,
     FOUND_HEADER,
     READING_HEADER,
     WRITTEN_HEADER,

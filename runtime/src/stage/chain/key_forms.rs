@@ -4,7 +4,7 @@
 //! it is a number. A plugin before the join gets the written key. If it keeps that, its output gets the key and the headers
 //! of the shuffle back, whatever the plugin does with headers.
 
-use millstream_description::{FOUND_HEADER, NUMBER_HEADER, WRITTEN_HEADER};
+use millstream_description::{FIELD_HEADER, FOUND_HEADER, NUMBER_HEADER, READING_HEADER, WRITTEN_HEADER};
 use millstream_record::Header;
 
 use super::next_input;
@@ -17,7 +17,7 @@ use crate::stage::output::assemble::parsed;
 const NAMES: [&str; 2] = [WRITTEN_HEADER, NUMBER_HEADER];
 
 fn marks() -> impl Iterator<Item = &'static str> {
-    NAMES.into_iter().chain([FOUND_HEADER])
+    NAMES.into_iter().chain([FOUND_HEADER, READING_HEADER, FIELD_HEADER])
 }
 
 fn is_mark(header: &Header<'_>) -> bool {
