@@ -24,4 +24,4 @@ pub use self::health::{Health, TopicHealth};
 pub use self::peers::{ClusterLevel, Peers};
 pub use self::snapshot::{BrokerInfo, ClusterState, Document, Snapshot, TopicInfo, ViewInfo};
 pub use self::subjects::{NewSchema, SchemaReference, Subjects};
-pub use self::topics::{TopicError, Topics};
+pub use self::topics::{Neighbours, TopicError, Topics};

@@ -22,6 +22,7 @@ mod members;
 mod messages;
 mod missing_topics;
 mod needs;
+mod neighbours;
 mod policy;
 mod retention;
 mod state;
@@ -129,6 +130,7 @@ pub struct KafkaBackend {
     writing: tokio::sync::Mutex<()>,
     heartbeats: Mutex<Heartbeats>,
     open_queries: OpenQueries,
+    neighbourhood: neighbours::Neighbourhood,
     upstream: upstream::Upstream,
     queries: OnceLock<Weak<ClusterQueries>>,
     problems: OwnProblems,
@@ -166,6 +168,7 @@ impl KafkaBackend {
             let applies = joined.await.inspect_err(|_| backend.stop.cancel())?;
             backend.spawn(Arc::clone(&backend).follow_topics());
             backend.spawn(Arc::clone(&backend).keep_up());
+            backend.spawn(Arc::clone(&backend).follow_writers());
             Ok((backend, applies))
         })
     }
@@ -194,6 +197,7 @@ impl KafkaBackend {
             writing: tokio::sync::Mutex::default(),
             heartbeats: Mutex::default(),
             open_queries: OpenQueries::default(),
+            neighbourhood: neighbours::Neighbourhood::default(),
             upstream: upstream::Upstream::default(),
             queries: OnceLock::new(),
             problems: OwnProblems::default(),

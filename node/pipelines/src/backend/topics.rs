@@ -5,9 +5,16 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use millstream_api::pipelines::ApplyRequest;
-use millstream_runtime::pipeline::{Pipeline, PipelineSpec, Problem};
+use millstream_runtime::pipeline::{KeyColumns, Pipeline, PipelineSpec, Problem};
 
 use super::health::Health;
+
+/// The pipelines of other workers in the same cluster.
+pub struct Neighbours {
+    pub pipelines: Arc<[PipelineSpec]>,
+    /// The keys that their removed stages have left, by topic.
+    pub former_keys: BTreeMap<String, KeyColumns>,
+}
 
 /// The administration of topics. When a change returns, the snapshots of this node include it.
 pub trait Topics: Send + Sync {
@@ -57,6 +64,11 @@ pub trait Topics: Send + Sync {
     /// Returns the pipelines that feed those of this node, and that its documents lack.
     fn upstream(&self) -> Arc<[PipelineSpec]> {
         Arc::default()
+    }
+
+    /// Returns the pipelines that may write the tables of those of this node, and that its documents lack.
+    fn neighbours(&self) -> Option<Arc<Neighbours>> {
+        None
     }
 
     /// Brings `upstream` up to date, if that is due.

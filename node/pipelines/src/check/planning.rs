@@ -72,6 +72,10 @@ impl Checker {
         written.legacy_parts =
             legacy_parts(spec, snapshot, self.node.peers.cluster_level().current, *building);
         written.former_keys = History::former_keys(snapshot);
+        if let Some(neighbours) = self.node.topics.neighbours() {
+            written.neighbours = neighbours.pipelines.clone();
+            written.former_keys.extend(neighbours.former_keys.clone());
+        }
         written.found = super::columns::within_level(&*self.node.peers, spec, found.clone())?;
         self.uploads
             .add_builtins(&written, &mut request.plugins, preview.is_none())

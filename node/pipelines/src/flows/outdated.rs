@@ -1,11 +1,12 @@
 //! Knows the stages whose plans don't fit their inputs or their states.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_runtime::pipeline::{Outdated, OutdatedStages, outdated_stages};
+use millstream_runtime::pipeline::{Outdated, OutdatedStages, PipelineSpec, outdated_stages};
 
 use super::NodeFlows;
-use crate::backend::Snapshot;
+use crate::backend::{Neighbours, Snapshot};
 use crate::stored::document::PIPELINE;
 use crate::stored::history::{HISTORY, History, state_id};
 
@@ -16,6 +17,7 @@ const AGE_MAX: Duration = Duration::from_secs(30);
 pub(super) struct Known {
     version: u64,
     since: Duration,
+    neighbours: Option<Arc<Neighbours>>,
     stages: OutdatedStages,
     history: History,
 }
@@ -29,9 +31,13 @@ impl NodeFlows {
         let mut known = self.outdated.lock();
         let version = snapshot.newest_document(PIPELINE).max(snapshot.newest_document(HISTORY));
         let now = self.clock.monotonic();
-        if known.version != version || now > known.since + AGE_MAX {
-            let stages = outdated_stages(all.to_vec(), &|topic, key| self.topics.config(topic, key));
-            *known = Known { version, since: now, stages, history: History::of_all(snapshot) };
+        let neighbours = self.topics.neighbours();
+        let has_news = known.neighbours.as_ref().map(Arc::as_ptr) != neighbours.as_ref().map(Arc::as_ptr);
+        if known.version != version || has_news || now > known.since + AGE_MAX {
+            let others = neighbours.as_ref().map(|of| Arc::clone(&of.pipelines)).unwrap_or_default();
+            let all = all.iter().map(|spec| PipelineSpec { neighbours: Arc::clone(&others), ..spec.clone() });
+            let stages = outdated_stages(all.collect(), &|topic, key| self.topics.config(topic, key));
+            *known = Known { version, since: now, neighbours, stages, history: History::of_all(snapshot) };
         }
         let (unfit, fault, other_remedy) = match stage.reading.is_regrouped {
             true => (

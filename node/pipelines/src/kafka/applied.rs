@@ -1,11 +1,17 @@
 //! Reads the pipelines that workers have stored in a cluster, for a client that is none of these workers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use millstream_client::{Cluster, Connector, SinglePartition, TopicAdmin, TopicAdminError};
+use millstream_client::{
+    ClientError, Cluster, Connector, SinglePartition, TopicAdmin, TopicAdminError, high_watermarks, retry,
+};
 use millstream_runtime::pipeline::PipelineSpec;
+use millstream_runtime::stage::TopicPartition;
+use tokio::time::timeout;
+use uuid::Uuid;
 
 use super::document_log::DocumentLog;
 use super::state::State;
@@ -15,53 +21,91 @@ use crate::client_ids::PRINCIPAL;
 use crate::stored::document::{PIPELINE, PipelineDocument};
 
 const READ_TIME_MAX: Duration = Duration::from_secs(10);
+/// Enough for a new leader. A topic that is offline delays each search by this time.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// By the names of the pipelines.
+pub(super) type StoredPipelines = BTreeMap<String, StoredPipeline>;
+
+#[derive(Clone)]
+pub(super) struct StoredPipeline {
+    /// `None` if it was deleted. Its history stays.
+    pub(super) spec: Option<PipelineSpec>,
+    state: State,
+    /// The id of the topic with its documents, and the offset up to which that was read.
+    read_to: (Uuid, i64),
+}
+
+impl StoredPipeline {
+    pub(super) fn snapshot(&self) -> Snapshot {
+        Arc::new(self.state.clone())
+    }
+
+    /// True if it has a worker that has not stopped cleanly.
+    pub(super) fn has_workers(&self) -> bool {
+        self.state.live_workers().next().is_some()
+    }
+}
 
 /// Returns the pipelines whose documents the client can read, each with these documents. Their workers need not run.
 pub fn pipelines_of_workers(
     connector: &Arc<dyn Connector>,
 ) -> BoxFuture<'_, Result<Vec<(PipelineSpec, Snapshot)>, TopicAdminError>> {
     Box::pin(async move {
-        Ok(read_all(connector)
-            .await?
-            .into_iter()
-            .map(|(spec, state)| (spec, Arc::new(state) as Snapshot))
-            .collect())
+        let admin = TopicAdmin(Arc::new(Cluster::new(Arc::clone(connector), CLIENT_ID, PRINCIPAL)));
+        let all = read_changed(connector, &admin, None, &StoredPipelines::new()).await?;
+        Ok(all.values().filter_map(|stored| Some((stored.spec.clone()?, stored.snapshot()))).collect())
     })
 }
 
-/// Returns the same pipelines, each with true if it has a worker that has not stopped cleanly.
-pub(super) async fn stored_pipelines(
+/// Returns the same pipelines, except for an `own` one. A `known` one is only read if it has new documents. It stays while its
+/// topic exists, also if that can't be read now.
+pub(super) async fn read_changed(
     connector: &Arc<dyn Connector>,
-) -> Result<Vec<(PipelineSpec, bool)>, TopicAdminError> {
-    let all = read_all(connector).await?.into_iter();
-    Ok(all.map(|(spec, state)| (spec, state.live_workers().next().is_some())).collect())
-}
-
-async fn read_all(connector: &Arc<dyn Connector>) -> Result<Vec<(PipelineSpec, State)>, TopicAdminError> {
-    let admin = TopicAdmin(Arc::new(Cluster::new(Arc::clone(connector), CLIENT_ID, PRINCIPAL)));
+    admin: &TopicAdmin,
+    own: Option<&str>,
+    known: &StoredPipelines,
+) -> Result<StoredPipelines, TopicAdminError> {
     let topics = Arc::new(admin.describe(None).await?.topics);
     let mut reads = Vec::new();
-    for topic in topics.keys() {
-        if let Some(name) = topic.strip_prefix(TOPIC_PREFIX).and_then(|rest| rest.strip_suffix(".documents"))
-        {
+    for (topic, described) in topics.iter() {
+        let name = topic.strip_prefix(TOPIC_PREFIX).and_then(|rest| rest.strip_suffix(".documents"));
+        let Some(name) = name.filter(|name| Some(*name) != own) else { continue };
+        let (before, id) = (known.get(name), described.id);
+        let news = retry(RETRY_TIME_MAX, move || async move {
+            let partition = [TopicPartition { topic: topic.as_str().into(), partition: 0 }];
+            let end = high_watermarks(&admin.0, &partition).await?[&partition[0]];
+            if before.is_some_and(|before| before.read_to == (id, end)) {
+                return Ok(None);
+            }
             let documents = SinglePartition::new(Arc::clone(connector), CLIENT_ID, PRINCIPAL, topic);
-            reads.push(tokio::time::timeout(READ_TIME_MAX, read(documents, name)));
-        }
+            read(documents, (id, end), name).await.map(Some)
+        });
+        reads.push(async move {
+            let news = timeout(READ_TIME_MAX, news).await.ok().and_then(Result::ok).flatten();
+            Some((name.to_owned(), news.or_else(|| before.cloned())?))
+        });
     }
-    let found = join_all(reads).await.into_iter().flatten().flatten();
-    Ok(found.map(|(spec, state)| (spec, State { topics: Arc::clone(&topics), ..state })).collect())
+    let mut all = StoredPipelines::from_iter(join_all(reads).await.into_iter().flatten());
+    all.values_mut().for_each(|stored| stored.state.topics = Arc::clone(&topics));
+    Ok(all)
 }
 
-async fn read(documents: SinglePartition, pipeline: &str) -> Option<(PipelineSpec, State)> {
-    let end = documents.end().await.ok()?;
-    let mut reader = documents.reader(None).await.ok()?;
+async fn read(
+    documents: SinglePartition,
+    read_to: (Uuid, i64),
+    pipeline: &str,
+) -> Result<StoredPipeline, ClientError> {
+    let mut reader = documents.reader(None).await?;
     let mut log = DocumentLog::default();
-    while reader.position() < end {
-        for record in reader.read().await.ok()? {
+    while reader.position() < read_to.1 {
+        for record in reader.read().await? {
             log.read(record);
         }
     }
-    let spec = PipelineDocument::spec_in(log.document(PIPELINE, pipeline)?.bytes)?;
+    let spec =
+        log.document(PIPELINE, pipeline).and_then(|document| PipelineDocument::spec_in(document.bytes));
+    let spec = spec.filter(|spec| spec.name == pipeline);
     let state = State { log: Arc::new(log), ..State::default() };
-    (spec.name == pipeline).then_some((spec, state))
+    Ok(StoredPipeline { spec, state, read_to })
 }

@@ -20,7 +20,7 @@ use super::missing_topics::{creation_error, topic_error};
 use super::retention::RETENTION_MS;
 use super::state::State;
 use super::{CLEANUP_POLICY, JoinError, KafkaBackend, RETRY_TIME_MAX, RETRY_WAIT, TOPIC_PREFIX, needs};
-use crate::backend::{Documents as _, Health, TopicError, Topics};
+use crate::backend::{Documents as _, Health, Neighbours, TopicError, Topics};
 use crate::problems::error_at;
 use crate::stored::renames::spec_of_file;
 
@@ -217,6 +217,10 @@ impl Topics for KafkaBackend {
         Arc::clone(&self.upstream.pipelines.lock())
     }
 
+    fn neighbours(&self) -> Option<Arc<Neighbours>> {
+        self.neighbourhood.known.lock().clone()
+    }
+
     fn find_upstream(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move { self.update_upstream().await })
     }
@@ -250,7 +254,12 @@ impl Topics for KafkaBackend {
             let outputs = spec.stages.iter().flat_map(needs::outputs);
             self.written.lock().extend(outputs.map(|(topic, _)| topic.clone()));
             self.catch_up().await.map_err(|error| TopicError::Unavailable(error.to_string()))?;
-            self.describe(true).await.map_err(topic_error)
+            self.describe(true).await.map_err(topic_error)?;
+            // Only its plugins know if a stage is a join or a lookup.
+            if spec.stages.iter().any(|stage| stage.from.len() > 1 || !stage.tables.is_empty()) {
+                self.follow_neighbours().await.map_err(TopicError::Unavailable)?;
+            }
+            Ok(())
         })
     }
 

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_client::{Connector, high_watermarks};
+use millstream_client::high_watermarks;
 use millstream_runtime::pipeline::{PipelineSpec, flow_to};
 use millstream_runtime::time::FlowStage;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::applied::stored_pipelines;
-use super::{KafkaBackend, TOPIC_PREFIX};
+use super::KafkaBackend;
 use crate::backend::Documents as _;
 use crate::offsets::partitions_of;
 use crate::stored::find_spec;
@@ -38,19 +37,10 @@ impl KafkaBackend {
 
     async fn search_upstream(&self) -> Option<Arc<[PipelineSpec]>> {
         let own = find_spec(&self.snapshot(), &self.pipeline)?;
-        let connector: Arc<dyn Connector> = Arc::new(self.connector.clone());
-        let mut others = stored_pipelines(&connector).await.ok()?;
-        others.retain(|(spec, _)| spec.name != own.name);
-        // A known pipeline stays while its topic exists, also if that can't be read now.
+        let stored = self.follow_neighbours().await.ok()?.into_values();
+        let mut others =
+            Vec::from_iter(stored.filter_map(|other| Some((other.spec.clone()?, other.has_workers()))));
         let before = Arc::clone(&self.upstream.pipelines.lock());
-        for spec in before.iter() {
-            if others.iter().all(|(other, _)| other.name != spec.name) {
-                let topic = format!("{TOPIC_PREFIX}{}.documents", spec.name);
-                if self.admin.describe(None).await.ok()?.topics.contains_key(&topic) {
-                    others.push((spec.clone(), true));
-                }
-            }
-        }
         let all = || others.iter().map(|(spec, _)| spec).chain([&own]);
         let flows = own.stages.iter().filter_map(|stage| flow_to(all(), &own.name, &stage.name));
         let stages: Vec<FlowStage> = flows.flat_map(|flow| flow.stages).collect();

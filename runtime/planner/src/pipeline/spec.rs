@@ -107,6 +107,8 @@ pub struct PipelineSpec {
     pub legacy_parts: Vec<String>,
     /// Set likewise to the keys that deleted stages have left in topics.
     pub former_keys: BTreeMap<String, super::plan::KeyColumns>,
+    /// Set likewise to the pipelines of other workers. They only say which keys the inputs have.
+    pub neighbours: Arc<[Self]>,
     pub functions: Vec<FunctionSpec>,
     /// The schemas of the topics. Each comes after those that it refers to.
     pub schemas: Vec<SchemaSpec>,
@@ -139,6 +141,7 @@ impl PipelineSpec {
             amendable_queries: Vec::new(),
             legacy_parts: Vec::new(),
             former_keys: BTreeMap::new(),
+            neighbours: Arc::default(),
             functions: Vec::new(),
             schemas: Vec::new(),
             plugins: Vec::new(),

@@ -1,9 +1,9 @@
 //! Follows the keys that other pipelines give to the inputs of applied joins and lookups.
 //!
 //! A reader that only lacks the field of a table's key learns it, and continues with its state. That field says only where
-//! a row [shows the type of its key](millstream_value::key_field), so the rows that it has already keep their meaning.
+//! a row [shows the type of its key](millstream_value::key_field), and the rows that it has already are read like that, too.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use millstream_value::key::moved_places;
 
@@ -20,27 +20,32 @@ struct PresentKeys<'a> {
     lookups: BTreeMap<String, KeyNames>,
 }
 
+impl PipelineSpec {
+    /// True if it has a join or a lookup.
+    pub fn compares_keys(&self) -> bool {
+        let mut plugins = self.stages.iter().flat_map(StageDefinition::descriptions);
+        plugins.any(|plugin| plugin.joins || plugin.joins_tables() || plugin.looks_up.is_some())
+    }
+}
+
 impl<'a> PresentKeys<'a> {
     fn of(spec: &'a PipelineSpec, all: &[PipelineSpec]) -> Option<Self> {
-        let mut plugins = spec.stages.iter().flat_map(StageDefinition::descriptions);
-        let has_join =
-            plugins.any(|plugin| plugin.joins || plugin.joins_tables() || plugin.looks_up.is_some());
-        let plan = spec.plan.as_ref().filter(|_| has_join)?;
-        let unsplit = spec.unsplit();
+        let plan = spec.plan.as_ref().filter(|_| spec.compares_keys())?;
+        let unsplit = PipelineSpec { neighbours: spec.neighbours.clone(), ..spec.unsplit() };
         let joins = join_keys(&unsplit, &plan.facts, all, &mut Problems::new(""));
         Some(Self { plan, joins, lookups: lookup_keys(&unsplit, &plan.facts, all) })
     }
 }
 
 /// Returns the plan of an applied pipeline with the fields of which `all` pipelines make the keys of its tables. Returns
-/// `None` if it has them already. The topics in `empty` have never had a record.
-pub fn with_key_writers(spec: &PipelineSpec, all: &[PipelineSpec], empty: &BTreeSet<String>) -> Option<Plan> {
+/// `None` if it has them already.
+pub fn with_key_writers(spec: &PipelineSpec, all: &[PipelineSpec]) -> Option<Plan> {
     let PresentKeys { plan, joins, lookups } = PresentKeys::of(spec, all)?;
     let mut learned = plan.clone();
     for (join, now) in joins {
         let planned = plan.join_key(&join);
-        if now.single_keys().next().is_some() && !now.is_missed_by(planned) {
-            learned.facts.join_keys.insert(join, now.continuing(planned, empty));
+        if now.single_keys().next().is_some() && !now.is_missed_by(planned, spec.edition) {
+            learned.facts.join_keys.insert(join, now);
         }
     }
     for (part, now) in lookups.into_iter().filter(|(_, now)| now.writer.is_some()) {
@@ -50,14 +55,14 @@ pub fn with_key_writers(spec: &PipelineSpec, all: &[PipelineSpec], empty: &BTree
 }
 
 /// Returns the joins and lookups that were planned before another pipeline has given an input the key that it has now.
-pub(super) fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> Vec<String> {
+pub fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> Vec<String> {
     let Some(PresentKeys { plan, mut joins, mut lookups }) = PresentKeys::of(spec, all) else {
         return Vec::new();
     };
     // A reader learns a new field before its writer has it. Another field is no evidence, so only a missing one stops it.
     joins.retain(|join, now| {
         let planned = plan.join_key(join);
-        now.is_missed_by(planned) || now.new_keys(planned).next().is_some()
+        now.is_missed_by(planned, spec.edition) || now.new_keys(planned).next().is_some()
     });
     let places = |names: &KeyNames| moved_places(&names.table, &names.record);
     lookups.retain(|part, now| {

@@ -1,6 +1,6 @@
 //! Gathers the facts of a plan from the plugins, the topics and the other pipelines.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use millstream_description::{Description, Takes};
 
@@ -198,7 +198,7 @@ fn check_other_readers(spec: &PipelineSpec, plan: &Plan, cluster: &Cluster<'_>, 
     let others = cluster.others.iter().filter(|other| other.name != spec.name).cloned();
     let mut all = Vec::from_iter(others.chain([planned]));
     for at in 0..all.len() {
-        if let Some(learned) = super::with_key_writers(&all[at], &all, &BTreeSet::new()) {
+        if let Some(learned) = super::with_key_writers(&all[at], &all) {
             all[at].plan = Some(learned.into());
         }
     }

@@ -3,7 +3,7 @@
 //! Totals by `[day, shop]` have the key `[2,1]`, and a query writes `{"shop":1,"day":2}`. Beside totals by `[shop, day]`,
 //! both become `[1,2]`. `builtin:rekey` does that with each row; this module chooses the form.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use millstream_description::{Description, GroupField, Groups, Keys};
 use millstream_value::key::likeness;
@@ -71,7 +71,7 @@ pub(super) fn join_keys(
     problems: &mut Problems,
 ) -> BTreeMap<String, JoinKey> {
     let applied = others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
-    let foreign: Vec<_> = others.iter().filter(|other| other.name != spec.name).collect();
+    let foreign = foreign_to(spec, others);
     let mut keys = BTreeMap::new();
     for part in spec.stages.iter().filter(|part| !facts.rules_of(&part.name).is_legacy()) {
         let pipelines = Pipelines { own: (spec, facts), foreign: &foreign };
@@ -81,17 +81,9 @@ pub(super) fn join_keys(
             true => before?.topics.get(topic).cloned(),
             false => pipelines.key_of(topic, 0),
         };
-        let or_former = |topic: &String| of_topic(topic).or_else(|| pipelines.former_key(topic));
-        let key = JoinKey::of(part, spec, facts, or_former).filter(JoinKey::has_field);
-        let Some(mut key) = key.or_else(|| JoinKey::of(part, spec, facts, of_topic)) else { continue };
-        // Producers may have taken over the topic of a deleted stage.
-        if key
-            .topics
-            .keys()
-            .any(|topic| pipelines.writers(topic).is_empty() && part.listed_key(topic).is_none())
-        {
-            key.knows_all &= before.is_some_and(|before| before.knows_all);
-        }
+        let of_some_rows = |topic: &String| of_topic(topic).or_else(|| pipelines.key_of_some_rows(topic));
+        let key = JoinKey::of(part, spec, facts, of_some_rows).filter(JoinKey::has_field);
+        let Some(key) = key.or_else(|| JoinKey::of(part, spec, facts, of_topic)) else { continue };
         for (topic, place) in &part.from {
             let both = key.topics.get(topic).zip(key.common.as_ref());
             if let Some((own, common)) = both.filter(|(own, common)| !own.can_match(common)) {
@@ -124,7 +116,7 @@ pub(super) fn lookup_keys(
     others: &[PipelineSpec],
 ) -> BTreeMap<String, KeyNames> {
     let applied = others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
-    let foreign: Vec<_> = others.iter().filter(|other| other.name != spec.name).collect();
+    let foreign = foreign_to(spec, others);
     let pipelines = Pipelines { own: (spec, facts), foreign: &foreign };
     let of_part = |part: &StageDefinition| {
         let mut plugins = facts.descriptions.get(&part.name)?.iter().enumerate();
@@ -148,7 +140,7 @@ pub(super) fn lookup_keys(
             Some(record) if table.is_empty() => record.names_for_objects(of_table),
             record => names(record),
         };
-        let writer = writer.or_else(|| pipelines.former_key(topic)?.writer());
+        let writer = writer.or_else(|| pipelines.key_of_some_rows(topic)?.writer());
         Some((part.name.clone(), KeyNames { record, table, writer }))
             .filter(|(_, names)| *names != KeyNames::default())
     };
@@ -159,12 +151,15 @@ pub(super) fn lookup_keys(
 /// [`former_keys`](PipelineSpec::former_keys).
 pub fn written_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> BTreeMap<String, KeyColumns> {
     let Some(plan) = &spec.plan else { return BTreeMap::new() };
-    let (unsplit, foreign) =
-        (spec.unsplit(), Vec::from_iter(all.iter().filter(|other| other.name != spec.name)));
+    let (unsplit, foreign) = (spec.unsplit(), foreign_to(spec, all));
     let pipelines = Pipelines { own: (&unsplit, &plan.facts), foreign: &foreign };
     let outputs = unsplit.stages.iter().flat_map(|part| &part.to);
     let keys = outputs.filter_map(|(topic, _)| Some((topic.clone(), pipelines.key_of(topic, 0)?)));
     keys.filter(|(_, key)| key.is_single()).collect()
+}
+
+fn foreign_to<'a>(spec: &'a PipelineSpec, all: &'a [PipelineSpec]) -> Vec<&'a PipelineSpec> {
+    all.iter().chain(&*spec.neighbours).filter(|other| other.name != spec.name).collect()
 }
 
 impl Plan {
@@ -244,28 +239,21 @@ impl JoinKey {
             .filter(move |topic| planned.is_none_or(|planned| !planned.topics.contains_key(*topic)))
     }
 
-    /// Returns this key for a join that continues with its state. The rows that a join by time holds have the keys that
-    /// its shuffle gave them. So it goes on to read `"x"` as x, unless the topic with the new key is `empty`.
-    pub(super) fn continuing(self, planned: Option<&Self>, empty: &BTreeSet<String>) -> Self {
-        let new = Vec::from_iter(self.new_keys(planned));
-        let may_know_all = self.common.is_none()
-            || planned.is_some_and(|planned| planned.knows_all)
-            || (!new.is_empty() && new.into_iter().all(|topic| empty.contains(topic)));
-        Self { knows_all: self.knows_all && may_know_all, ..self }
-    }
-
     /// True if a shuffle that was planned with another key, or with none, could pair the wrong rows.
-    pub(super) fn is_missed_by(&self, planned: Option<&Self>) -> bool {
+    pub(super) fn is_missed_by(&self, planned: Option<&Self>, edition: u8) -> bool {
         self.topics.iter().any(|(topic, own)| {
             let expected =
                 planned.map_or(self.common.as_ref(), |key| key.topics.get(topic).or(key.common.as_ref()));
+            // The first edition pairs listed fields with an array by position.
+            let ignores_names = edition == 1 && own.form != Form::Object && !own.lacks_quotes;
             // A referenced key names its columns in a header or an object, unless a stage's `by` has written it.
             let Some(expected) = expected else {
-                return own.form == Form::Array && own.names.len() > 1 && !own.has_scalars;
+                return !ignores_names && own.form == Form::Array && own.names.len() > 1 && !own.has_scalars;
             };
             // With any key, the shuffle reads the names of an object itself.
             let is_arranged = planned.is_some() && own.form == Form::Object;
-            !own.can_match(expected) || !(is_arranged || own.has_bytes_of(expected))
+            let is_listed = ignores_names && [own.form, expected.form].contains(&Form::Listed);
+            !own.can_match(expected) || !(is_arranged || is_listed || own.has_bytes_of(expected))
         })
     }
 }
@@ -378,8 +366,19 @@ impl<'a> Pipelines<'a> {
         writers
     }
 
-    fn former_key(&self, topic: &str) -> Option<KeyColumns> {
-        self.own.0.former_keys.get(topic).filter(|_| self.writers(topic).is_empty()).cloned()
+    /// Returns a key of one column that a deleted stage has left in a topic, or that one of several writers makes. A row shows
+    /// if it has that key, so the other rows count as a producer's.
+    fn key_of_some_rows(&self, topic: &str) -> Option<KeyColumns> {
+        let writers = self.writers(topic);
+        if writers.is_empty() {
+            return self.own.0.former_keys.get(topic).cloned();
+        }
+        let keys = writers.iter().filter_map(|writer| self.key_behind(writer, writer.part.plugins.len(), 0));
+        // A reader of plain keys finds objects, too.
+        Some(Vec::from_iter(keys))
+            .filter(|keys| keys.iter().all(KeyColumns::is_single))?
+            .into_iter()
+            .min_by_key(|key| key.form)
     }
 
     fn key_of(&self, topic: &str, steps: usize) -> Option<KeyColumns> {
