@@ -34,7 +34,7 @@ def not_in_gate(test: Callable[..., None]) -> Callable[..., None]:
 
 
 def not_on_workers(test: Callable[..., None]) -> Callable[..., None]:
-    """Marks a test that applies several pipelines. Workers run one, and plan it without the others."""
+    """Marks a test of the kinds of another pipeline's topics. Workers know only its keys."""
     TESTS_OF_SEVERAL_PIPELINES.append(test)
     return test
 

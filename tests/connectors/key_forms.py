@@ -1,10 +1,12 @@
 """Joins by time, foreign keys and lookups with keys in different forms. Plain Python computes the results."""
 
 import json
+import time
 from collections import Counter
 
 from changing_rows import builtin
-from checks import chosen_platforms, equal, eventually, not_in_gate, not_on_workers, run_tests, tests_on, until_equal
+from checks import PATIENCE, chosen_platforms, equal, eventually, not_in_gate, run_tests, tests_on, until_equal
+from confluent_kafka import Producer
 from key_columns import COLUMNS, SALES, TABLE, query, rows, send, sums, totals
 from node import Node
 from platforms import Cluster, Workers
@@ -179,7 +181,7 @@ def test_the_first_edition_joins_keys_by_value_and_keeps_their_bytes(node):
     keys = [
         ("EUR", '"EUR"', "EUR"),
         ('{"id": 7}', "7", "7"),
-        *[[same] * 3 for same in ('"USD"', '{"id": 8}', "[1, 2]")],
+        *[[same] * 3 for same in ('"USD"', '"\\"USD\\""', '{"id": 8}', "[1, 2]")],
     ]
     send(node, "bytes.b", [(b, at) for at, (_, b, _) in enumerate(keys)])
     send(node, "bytes.in", [*[(a, at) for at, (a, _, _) in enumerate(keys)], ('"alone"', 9)])
@@ -473,23 +475,20 @@ def test_a_join_by_time_reads_a_key_as_its_row_shows_it(node):
         ("late_summed", totals("k"), True),
         ("late_keyed", {"by": "k"}, True),
     ):
-        if is_late and isinstance(node, Workers):
-            continue
         apply(node, name, timed_readers() | ({} if is_late else {"totals": writer}), topics)
-        send(node, f"{name}.totals", [("1.50", {"k": 1.5})])
+        send(node, f"{name}.totals", [("1.50", {"k": 1.5}), ('"EUR"', {"k": "EUR"})])
         if is_late:
             stage = writer | {"from": f"{name}.in", "to": f"{name}.totals"}
-            node.apply({"pipeline": f"{name}_writer", "stages": {"totals": stage}})
+            node.apply_beside({"pipeline": f"{name}_writer", "stages": {"totals": stage}})
         send(node, f"{name}.in", [(0, {"k": "7.0", "total": 1})])
-        until_equal(lambda name=name: len(rows(node, f"{name}.totals")), 2, "the table")
-        send(node, f"{name}.later", enumerate({"n": n, "k": k} for n, k in enumerate((1.5, 7, "7.0"))))
+        until_equal(lambda name=name: len(rows(node, f"{name}.totals")), 3, "the table")
+        send(node, f"{name}.later", enumerate({"n": n, "k": k} for n, k in enumerate((1.5, 7, "7.0", "EUR"))))
         node.run("pipeline", "flush", name)
         for reader in timed_readers():
-            equal((name, {0: [1.5], 1: None, 2: ["7.0"]}), (name, found_groups(node, f"{name}.{reader}")))
+            equal((name, {0: [1.5], 1: None, 2: ["7.0"], 3: ["EUR"]}), (name, found_groups(node, f"{name}.{reader}")))
             assert_no_shuffle_headers(node, f"{name}.{reader}")
-        if not is_late:
-            send(node, f"{name}.totals", [('"EUR"', {"k": "EUR"})])
-            expect_stop(node, "a join by time would miss it")
+        if is_late:
+            node.delete_beside(f"{name}_writer")
         node.run("pipeline", "delete", name)
 
 
@@ -529,26 +528,27 @@ def test_a_foreign_key_prefers_its_own_group_if_rows_lack_their_field(node):
 
 
 @not_in_gate
-@not_on_workers
-def test_a_reader_continues_when_one_of_two_writers_is_deleted(node):
+def test_a_reader_knows_two_writers_and_continues_with_one(node):
     readers = readers_of("totals")
     readers["foreign_totals"] |= {"read": "table"}
     query = {"sql": "SELECT k, count(*) AS n FROM \"duo.in\" WHERE k = 'y' GROUP BY k"}
     topics = {"duo.in": EVENTS | {"columns": "k text"}, "duo.totals": TABLE}
     for name, writer in (("duo_a", {"from": "duo.in", "by": "k"}), ("duo_b", query)):
-        node.apply({"pipeline": name, "topics": topics, "stages": {"write": writer | {"to": "duo.totals"}}})
+        node.apply_beside({"pipeline": name, "topics": topics, "stages": {"write": writer | {"to": "duo.totals"}}})
     apply(node, "duo", readers, {"@later": TABLE, "@totals": TABLE})
-    node.run("pipeline", "delete", "duo_b")
     send(node, "duo.in", enumerate({"k": k} for k in ("7.0", "8")))
-    node.run("pipeline", "flush", "duo_a")
-    send(node, "duo.later", enumerate({"n": n, "k": k} for n, k in enumerate((7, 8))))
-    for reader in readers:
-        until_equal(lambda of=f"duo.{reader}": found_groups(node, of), {0: None, 1: ["8"]}, reader)
+    until_equal(lambda: len(rows(node, "duo.totals")), 2, "the table")
+    expected = {}
+    for first in (0, 2):
+        send(node, "duo.later", [(n, {"n": n, "k": k}) for n, k in enumerate((7, 8), first)])
+        expected |= {first: None, first + 1: ["8"]}
+        for reader in readers:
+            until_equal(lambda of=f"duo.{reader}": found_groups(node, of), expected, reader)
+        node.delete_beside("duo_a" if first else "duo_b")
     node.run("pipeline", "delete", "duo")
 
 
 @not_in_gate
-@not_on_workers
 def test_a_reader_learns_the_key_of_a_later_writer(node):
     readers = readers_of("totals")
     for edition in (1, 2):
@@ -558,42 +558,152 @@ def test_a_reader_learns_the_key_of_a_later_writer(node):
         send(node, f"{name}.totals", [('"EUR"', {"k": "EUR"})])
         send(node, f"{name}.in", enumerate({"k": k, "total": 1} for k in ("7.0", 8, None)))
         stage = totals("k") | {"from": f"{name}.in", "to": f"{name}.totals"}
-        node.apply({"pipeline": f"writer{edition}", "edition": edition, "stages": {"totals": stage}})
-        node.run("pipeline", "flush", f"writer{edition}")
+        node.apply_beside({"pipeline": f"writer{edition}", "edition": edition, "stages": {"totals": stage}})
+        until_equal(lambda name=name: len(rows(node, f"{name}.totals")), 4, "the table")
         send(node, f"{name}.later", enumerate({"n": n, "k": k} for n, k in enumerate((7, 8, "null", "EUR"))))
         expected = {0: None, 1: [8], 2: None, 3: ["EUR"]}
         for reader in readers:
             until_equal(lambda of=f"{name}.{reader}": found_groups(node, of), expected, reader)
         send(node, f"{name}.totals", [('"EUR"', None)])
         until_equal(lambda of=f"{name}.foreign_totals": found_groups(node, of), expected | {3: None}, "a deleted row")
+        node.delete_beside(f"writer{edition}")
         node.run("pipeline", "delete", name)
 
 
 @not_in_gate
-@not_on_workers
 def test_the_order_of_applies_changes_no_result(node):
-    readers = readers_of("totals") | timed_readers()
-    for name, is_deleted in (("order1", False), ("order2", True)):
-        topics = {f"{name}.in": EVENTS, f"{name}.totals": TABLE}
+    readers, groups = readers_of("totals") | timed_readers(), ("1.10", None, "A", '"B"')
+    wanted = [(1.1, None), ("null", None), ("1.10", ["1.10"]), ("A", ["A"]), ('"A"', None)]
+    wanted += [("B", None), ('"B"', ['"B"'])]
+    for edition, order in [(1, "late"), (1, "seeded"), (2, "late"), (2, "seeded"), (2, "early"), (2, "deleted")]:
+        name = f"order_{order}{edition}"
+        topics = {f"{name}.in": EVENTS, f"{name}.totals": TABLE | {"partitions": 1}}
         stage = totals("k") | {"from": f"{name}.in", "to": f"{name}.totals"}
-        file = pipeline(name, readers, {"@later": TABLE, "@totals": TABLE}, edition=2)
-        if not is_deleted:
+        file = pipeline(name, readers, topics | {"@later": TABLE}, edition=edition)
+        if order in ("late", "seeded"):
             node.apply(file)
-        node.apply({"pipeline": f"{name}_writer", "edition": 2, "topics": topics, "stages": {"totals": stage}})
-        send(node, f"{name}.in", enumerate({"k": k, "total": 1} for k in ("1.10", None, "A")))
-        node.run("pipeline", "flush", f"{name}_writer")
-        wanted = [(1.1, None), ("null", None), ("1.10", ["1.10"]), ("A", ["A"]), ('"A"', None)]
-        if is_deleted:
-            node.run("pipeline", "delete", f"{name}_writer")
+        # The readers store these rows before their table has a writer.
+        if order == "seeded":
+            send(node, f"{name}.totals", [(k or "null", {"k": k}) for k in groups])
+            send(node, f"{name}.later", [(-1, {"n": -1, "k": "A"})])
+            for reader in ("foreign_totals", "within"):
+                until_equal(lambda of=f"{name}.{reader}": found_groups(node, of), {-1: ["A"]}, reader)
+        writer = {"pipeline": f"{name}_writer", "edition": edition, "topics": topics, "stages": {"totals": stage}}
+        node.apply_beside(writer)
+        written = ["C"] if order == "seeded" else [*groups, "C"]
+        send(node, f"{name}.in", enumerate({"k": k, "total": 1} for k in written))
+        until_equal(lambda name=name: len(rows(node, f"{name}.totals")), len(groups) + 1, "the table")
+        if order == "deleted":
+            node.delete_beside(f"{name}_writer")
+        if order in ("early", "deleted"):
             node.apply(file)
-            # Producers may have taken the topic over, whose key `"A"` would be JSON.
-            wanted.pop()
         send(node, f"{name}.later", enumerate({"n": n, "k": k} for n, (k, _) in enumerate(wanted)))
         node.run("pipeline", "flush", name)
+        expected = dict(enumerate(group for _, group in wanted)) | ({-1: ["A"]} if order == "seeded" else {})
         for reader in readers:
-            expected = dict(enumerate(group for _, group in wanted))
             until_equal(lambda of=f"{name}.{reader}": found_groups(node, of), expected, f"{name}.{reader}")
+            assert_no_shuffle_headers(node, f"{name}.{reader}")
+        if order != "deleted":
+            node.delete_beside(f"{name}_writer")
         node.run("pipeline", "delete", name)
+
+
+@not_in_gate
+def test_a_tombstone_ends_the_version_with_its_bytes(node):
+    """`"EUR"` is a producer's JSON, and `"x"` a text. Their tombstones don't show that."""
+    seeded = [('"EUR"', "EUR"), ('"CHF"', "CHF"), ('{"k":7}', 7), ('"1.50"', "1.50")]
+    texts = ["x", '"x"', "y", '"y"']
+    fields = [*[k for _, k in seeded], *texts]
+    for edition, is_late in ((1, False), (1, True), (2, False), (2, True)):
+        name = f"ends{edition}{is_late}".lower()
+        writer = {"totals": totals("k") | {"from": f"{name}.in", "to": f"{name}.totals"}}
+        stages = {"as_of": timed_readers()["as_of"]} | ({} if is_late else writer)
+        apply(node, name, stages, {"@later": EVENTS, "@totals": TABLE | {"partitions": 1}}, edition=edition)
+        send(node, f"{name}.totals", [(key, {"k": k}) for key, k in seeded])
+        if is_late:
+            node.run("pipeline", "flush", name)
+            node.apply_beside({"pipeline": f"{name}_writer", "stages": writer})
+        send(node, f"{name}.in", enumerate({"k": k, "total": 1} for k in texts))
+        until_equal(lambda name=name: len(rows(node, f"{name}.totals")), len(fields), "the table")
+        send(node, f"{name}.later", enumerate({"n": n, "k": k} for n, k in enumerate(fields)))
+        deleted = {'"EUR"': "EUR", '{"k":7}': 7, '"1.50"': "1.50", '"x"': '"x"', "y": "y"}
+        send(node, f"{name}.totals", [(key, None) for key in deleted])
+        send(node, f"{name}.later", enumerate({"n": n, "k": k} for n, k in enumerate(fields, len(fields))))
+        node.run("pipeline", "flush", name)
+        expected = [[k] for k in fields] + [None if k in deleted.values() else [k] for k in fields]
+        equal((name, dict(enumerate(expected))), (name, found_groups(node, f"{name}.as_of")))
+        if is_late:
+            node.delete_beside(f"{name}_writer")
+        node.run("pipeline", "delete", name)
+
+
+@not_in_gate
+def test_a_text_with_quotes_finds_only_its_bytes_among_the_keys_of_a_producer(node):
+    stages = timed_readers() | {"foreign": join("later", "totals", by={"a": "k"}, unmatched="a")}
+    for edition in (1, 2):
+        name = f"quoted{edition}"
+        apply(node, name, stages, {"@later": TABLE, "@totals": TABLE}, edition=edition)
+        send(node, f"{name}.totals", [(key, {"k": at}) for at, key in enumerate(("x", '"y"'))])
+        send(node, f"{name}.later", enumerate({"n": n, "k": k} for n, k in enumerate(("x", '"x"', "y", '"y"'))))
+        node.run("pipeline", "flush", name)
+        for stage in stages:
+            equal((stage, {0: [0], 1: None, 2: [1], 3: [1]}), (stage, found_groups(node, f"{name}.{stage}")))
+        node.run("pipeline", "delete", name)
+
+
+@not_in_gate
+def test_a_tombstone_that_overtakes_its_version_ends_it(node):
+    stages = {"totals": totals("k"), "as_of": timed_readers()["as_of"]}
+    apply(node, "overtaken", stages, {"@later": EVENTS, "@totals": TABLE | {"partitions": 1}})
+    now, producer = int(time.time() * 1000), Producer({"bootstrap.servers": node.bootstrap})
+    for topic, key, value, age in (
+        ("totals", '"EUR"', None, 20),
+        ("totals", '"EUR"', {"k": "EUR"}, 40),
+        ("later", "0", {"n": 0, "k": "EUR"}, 30),
+        ("later", "0", {"n": 1, "k": "EUR"}, 10),
+    ):
+        producer.produce(f"overtaken.{topic}", value and json.dumps(value), key, timestamp=now - age)
+        equal(0, producer.flush(PATIENCE))
+    node.run("pipeline", "flush", "overtaken")
+    equal({0: ["EUR"], 1: None}, found_groups(node, "overtaken.as_of"))
+    node.run("pipeline", "delete", "overtaken")
+
+
+@not_in_gate
+def test_two_writers_may_make_their_keys_of_other_fields(node):
+    query = {"sql": 'SELECT code, count(*) AS n FROM "@codes" GROUP BY code'}
+    readers = readers_of("totals") | timed_readers()
+    topics = {"@later": TABLE, "@totals": TABLE | {"partitions": 1}, "@codes": EVENTS | {"columns": "code int"}}
+    for edition in (1, 2):
+        name = f"fields{edition}"
+        file = pipeline(name, {"totals": totals("k"), "query": query} | readers, topics, edition=edition)
+        file["stages"]["query"]["to"] = f"{name}.totals"
+        node.apply(file)
+        send(node, f"{name}.in", [(0, {"k": "7.0", "total": 1})])
+        send(node, f"{name}.codes", [(0, {"code": 8})])
+        until_equal(lambda name=name: len(rows(node, f"{name}.totals")), 2, "the table")
+        send(node, f"{name}.later", enumerate({"n": n, "k": k} for n, k in enumerate((7, "7.0", 8))))
+        node.run("pipeline", "flush", name)
+        for reader in readers:
+            equal((reader, {0: None, 1: ["7.0"], 2: [None]}), (reader, found_groups(node, f"{name}.{reader}")))
+        node.run("pipeline", "delete", name)
+
+
+@not_in_gate
+def test_the_first_edition_runs_on_when_a_composite_key_gets_a_writer(node):
+    back = ["to", "from"]
+    stages = {"foreign": join("later", "t", by={"a": back}), "timed": by_time("later", "t", (back, "$key"))}
+    apply(node, "trips", stages, {"@later": TABLE, "@t": TABLE})
+    writer = {"from": "trips.in", "by": ["from", "to"], "to": "trips.t"}
+    node.apply_beside({"pipeline": "trips_writer", "stages": {"keyed": writer}})
+    trips = [{"from": "a", "to": "b", "total": 1}, {"from": "b", "to": "a", "total": 2}]
+    send(node, "trips.in", enumerate(trips))
+    until_equal(lambda: len(rows(node, "trips.t")), 2, "the table")
+    send(node, "trips.later", enumerate(trips))
+    for name in stages:
+        until_equal(lambda of=f"trips.{name}": sorted(pair[1:] for pair in pairs(node, of)), [(1, 2), (2, 1)], name)
+    node.delete_beside("trips_writer")
+    node.run("pipeline", "delete", "trips")
 
 
 def test_a_plugin_before_a_join_gets_the_key_as_it_was_written(node):

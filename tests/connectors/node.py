@@ -126,6 +126,13 @@ class Node:
     def apply(self, pipeline: dict[str, Any]) -> None:
         self.run("apply", "--update-topics", self.write(pipeline))
 
+    def apply_beside(self, pipeline: dict[str, Any]) -> None:
+        """Applies a further pipeline. On workers, the commands still go to the one that `apply` has started."""
+        self.apply(pipeline)
+
+    def delete_beside(self, name: str) -> None:
+        self.run("pipeline", "delete", name)
+
     def status(self) -> dict[str, Any]:
         return dict(json.loads(self.run("status", "--json")))
 

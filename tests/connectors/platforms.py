@@ -1,8 +1,10 @@
 """Three brokers, and workers on Apache Kafka. A test that is written for a `Node` runs on both."""
 
+import json
 import os
 import secrets
 import subprocess
+from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
@@ -41,6 +43,8 @@ class Workers(Node):
         self.variables["MILLSTREAM_TOKEN"] = secrets.token_hex()
         self.file = ""
         self.workers: list[Process] = []
+        # The only worker of each further pipeline, and its admin address.
+        self.beside: dict[str, tuple[Process, str]] = {}
 
     def __enter__(self) -> Workers:
         script = Path(__file__).parents[1] / "clients/workers/kafka.sh"
@@ -52,6 +56,8 @@ class Workers(Node):
         return self
 
     def __exit__(self, *_: object) -> None:
+        for worker, _admin in self.beside.values():
+            worker.kill()
         super().__exit__()
         self.kafka.communicate()
 
@@ -59,14 +65,15 @@ class Workers(Node):
         self.start_worker(self.admin)
         self.start_worker(f"127.0.0.1:{free_port()}")
 
-    def start_worker(self, admin: str) -> None:
-        command = [self.program, "run", self.file, "--bootstrap", self.bootstrap, "--admin", admin, "--replace"]
-        if not self.workers:
-            command += self.flags
-        log = self.directory / f"log-{len(self.workers)}"
+    def launch(self, file: str, admin: str, log_name: str, flags: Sequence[str] = ()) -> Process:
+        command = [self.program, "run", file, "--bootstrap", self.bootstrap, "--admin", admin, "--replace", *flags]
+        log = self.directory / f"log-{log_name}"
         log.unlink(missing_ok=True)
         # A killed worker leaves its temporary files.
-        worker = Process(command, log, os.environ | self.variables | {"TMPDIR": str(self.directory)})
+        return Process(command, log, os.environ | self.variables | {"TMPDIR": str(self.directory)})
+
+    def start_worker(self, admin: str) -> None:
+        worker = self.launch(self.file, admin, str(len(self.workers)), () if self.workers else self.flags)
         self.workers.append(worker)
         worker.wait_until_ready("admin on http")
         eventually(lambda: worker.require_running() or self.status()["stages"], "the worker runs its file")
@@ -87,3 +94,19 @@ class Workers(Node):
         self.stop()
         self.file = self.write(pipeline)
         self.start()
+
+    def apply_beside(self, pipeline: dict[str, Any]) -> None:
+        name, admin = pipeline["pipeline"], f"127.0.0.1:{free_port()}"
+        worker = self.launch(self.write(pipeline), admin, name)
+        self.beside[name] = worker, admin
+        worker.wait_until_ready("admin on http")
+
+        def stages() -> Any:
+            return worker.require_running() or json.loads(self.run("status", "--json", "--admin", admin))["stages"]
+
+        eventually(stages, "the worker runs its file")
+
+    def delete_beside(self, name: str) -> None:
+        worker, admin = self.beside.pop(name)
+        self.run("pipeline", "delete", name, "--admin", admin)
+        worker.stop(PATIENCE)
