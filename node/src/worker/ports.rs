@@ -30,7 +30,7 @@ impl PortFactory for KafkaPorts {
     fn open(&self, request: PortRequest) -> BoxFuture<'_, Result<AnyPort, PortError>> {
         Box::pin(async move {
             let Self { backend, connector, tasks } = self;
-            backend.agree_on_keys().await?;
+            backend.until_known().await?;
             backend.check_offsets(&request).await?;
             check_shuffle_offsets(backend.snapshot(), Arc::clone(connector), &request).await?;
             let client_id = client_id_of(&request.pipeline, &request.stage);

@@ -16,6 +16,18 @@ pub struct Neighbours {
     pub former_keys: BTreeMap<String, KeyColumns>,
 }
 
+/// Tells a pipeline of its neighbours. Returns those that count as applied beside it.
+///
+/// On the workers of release 0.4, another pipeline did not decide if a topic has events or rows. So it does not in the first
+/// edition either.
+pub(crate) fn introduce(neighbours: &Arc<[PipelineSpec]>, spec: &mut PipelineSpec) -> Vec<PipelineSpec> {
+    if spec.edition > 1 {
+        return neighbours.to_vec();
+    }
+    spec.neighbours = Arc::clone(neighbours);
+    Vec::new()
+}
+
 /// The administration of topics. When a change returns, the snapshots of this node include it.
 pub trait Topics: Send + Sync {
     /// Returns the effective value of a topic's configuration; none if there is no such topic or key. Must not block.
@@ -66,7 +78,7 @@ pub trait Topics: Send + Sync {
         Arc::default()
     }
 
-    /// Returns the pipelines that may write the tables of those of this node, and that its documents lack.
+    /// Returns the pipelines that may read and write the topics of those of this node, and that its documents lack.
     fn neighbours(&self) -> Option<Arc<Neighbours>> {
         None
     }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millstream_runtime::pipeline::{Outdated, OutdatedStages, PipelineSpec, outdated_stages};
+use millstream_runtime::pipeline::{Outdated, OutdatedStages, outdated_stages};
 
 use super::NodeFlows;
-use crate::backend::{Neighbours, Snapshot};
+use crate::backend::{Neighbours, Snapshot, introduce};
 use crate::stored::document::PIPELINE;
 use crate::stored::history::{HISTORY, History, state_id};
 
@@ -34,9 +34,13 @@ impl NodeFlows {
         let neighbours = self.topics.neighbours();
         let has_news = known.neighbours.as_ref().map(Arc::as_ptr) != neighbours.as_ref().map(Arc::as_ptr);
         if known.version != version || has_news || now > known.since + AGE_MAX {
-            let others = neighbours.as_ref().map(|of| Arc::clone(&of.pipelines)).unwrap_or_default();
-            let all = all.iter().map(|spec| PipelineSpec { neighbours: Arc::clone(&others), ..spec.clone() });
-            let stages = outdated_stages(all.collect(), &|topic, key| self.topics.config(topic, key));
+            let mut all = all.to_vec();
+            // A worker has one pipeline.
+            if let (Some(neighbours), [own]) = (&neighbours, &mut all[..]) {
+                let others = introduce(&neighbours.pipelines, own);
+                all.extend(others);
+            }
+            let stages = outdated_stages(all, &|topic, key| self.topics.config(topic, key));
             *known = Known { version, since: now, neighbours, stages, history: History::of_all(snapshot) };
         }
         let (unfit, fault, other_remedy) = match stage.reading.is_regrouped {

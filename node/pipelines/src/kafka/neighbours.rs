@@ -1,4 +1,4 @@
-//! Follows the pipelines of other workers, so that a reader knows the writers of its tables.
+//! Follows the pipelines of other workers, so that a reader knows the writers of its topics.
 //!
 //! Only a pipeline's own workers write its documents. So a reader looks for new writers by itself, and the tasks of a new
 //! writer wait for that. Both store their document before they look, so one of them always sees the other.
@@ -11,18 +11,19 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use millstream_client::Connector;
-use millstream_runtime::pipeline::{PipelineSpec, joins_with_other_keys};
+use millstream_runtime::pipeline::{Groups, PipelineSpec, StageDefinition, outdated_stages};
 use millstream_runtime::stage::PortError;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::KafkaBackend;
 use super::applied::{StoredPipelines, read_changed};
-use crate::backend::{DocumentError, Documents as _, Neighbours};
+use crate::backend::{DocumentError, Documents as _, Neighbours, introduce};
 use crate::key_writers::document_with_writers;
 use crate::stored::document::PIPELINE;
 use crate::stored::find_spec;
 use crate::stored::history::History;
+use crate::stored::parts::{Flow, Part};
 
 const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
 /// The tasks that start within this time share one search.
@@ -67,14 +68,14 @@ impl KafkaBackend {
         Ok(stored.clone())
     }
 
-    /// Does the same again and again, if the pipeline has a join or a lookup.
+    /// Does the same again and again, if a new writer could make the plan wrong.
     pub(super) async fn follow_writers(self: Arc<Self>) {
         loop {
             tokio::time::sleep(SEARCH_INTERVAL).await;
-            if find_spec(&self.snapshot(), &self.pipeline).is_some_and(|own| own.compares_keys())
+            if find_spec(&self.snapshot(), &self.pipeline).is_some_and(|own| depends_on_writers(&own))
                 && let Err(error) = self.follow_neighbours().await
             {
-                tracing::debug!(error, "can't look for the writers of tables: retrying");
+                tracing::debug!(error, "can't look for the writers of the inputs: retrying");
             }
         }
     }
@@ -94,8 +95,8 @@ impl KafkaBackend {
         Ok(())
     }
 
-    /// Waits until the readers know the keys that a task writes. Fails if its own plan has changed.
-    pub fn agree_on_keys(&self) -> BoxFuture<'_, Result<(), PortError>> {
+    /// Waits until the readers of this pipeline know it. Fails if its own plan has changed.
+    pub fn until_known(&self) -> BoxFuture<'_, Result<(), PortError>> {
         Box::pin(async move {
             self.neighbourhood.has_tasks.store(true, Ordering::Relaxed);
             let version = self.snapshot().version(PIPELINE, &self.pipeline);
@@ -117,18 +118,42 @@ impl KafkaBackend {
         })
     }
 
-    /// Returns the running pipelines that were planned without the keys of this one.
+    /// Returns the running pipelines that need another plan because of this one.
     fn unaware_readers(&self, stored: &StoredPipelines) -> Vec<String> {
-        let others = Vec::from_iter(stored.values().filter_map(|other| other.spec.clone()));
-        let all = Vec::from_iter(others.iter().cloned().chain(find_spec(&self.snapshot(), &self.pipeline)));
+        let Some(own) = find_spec(&self.snapshot(), &self.pipeline) else { return Vec::new() };
+        let others = || stored.values().filter_map(|other| other.spec.as_ref());
+        let (own_parts, parts) = (Part::all_of(&own), Vec::from_iter(others().flat_map(Part::all_of)));
+        let reached = Flow::of(&parts).downstream(own_parts.iter().flat_map(Part::outputs));
+        let is_reached = |stage: &StageDefinition| {
+            let tables = stage.tables.iter().map(|table| &table.topic);
+            stage.from.iter().map(|(topic, _)| topic).chain(tables).any(|topic| reached.contains(topic))
+        };
         let is_unaware = |reader: &&PipelineSpec| {
-            let stages = joins_with_other_keys(reader, &all);
-            !stages.is_empty() && stages != joins_with_other_keys(reader, &others)
+            let rest = || others().filter(|other| other.name != reader.name);
+            depends_on_writers(reader)
+                && reader.stages.iter().any(is_reached)
+                && outdated_beside(reader, rest().chain([&own])) != outdated_beside(reader, rest())
         };
         let running =
             stored.values().filter(|other| other.has_workers()).filter_map(|other| other.spec.as_ref());
         running.filter(is_unaware).map(|reader| reader.name.clone()).collect()
     }
+}
+
+/// True if a pipeline compares keys, needs the order of ties, or takes the kinds of its inputs from their writers.
+fn depends_on_writers(spec: &PipelineSpec) -> bool {
+    let mut plugins = spec.stages.iter().flat_map(StageDefinition::descriptions);
+    spec.edition > 1
+        || spec.compares_keys()
+        || plugins.any(|plugin| matches!(plugin.groups, Some(Groups::Equal(_))))
+}
+
+/// Returns the stages of a pipeline whose plans don't fit these neighbours.
+fn outdated_beside<'a>(spec: &PipelineSpec, others: impl Iterator<Item = &'a PipelineSpec>) -> Vec<String> {
+    let mut own = spec.clone();
+    let mut all = introduce(&others.cloned().collect(), &mut own);
+    all.push(own);
+    outdated_stages(all, &|_, _| None).remove(&spec.name).unwrap_or_default().into_keys().collect()
 }
 
 impl Readers {
@@ -142,7 +167,10 @@ impl Readers {
         });
         for reader in unaware {
             if let Entry::Vacant(entry) = self.awaited.entry(reader.clone()) {
-                tracing::info!(reader, "the stages wait until the reader of their table knows its keys");
+                tracing::info!(
+                    reader,
+                    "the stages wait until the reader of their output knows this pipeline"
+                );
                 entry.insert(now + READER_WAIT_MAX);
             }
         }

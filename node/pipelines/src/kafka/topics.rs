@@ -255,11 +255,7 @@ impl Topics for KafkaBackend {
             self.written.lock().extend(outputs.map(|(topic, _)| topic.clone()));
             self.catch_up().await.map_err(|error| TopicError::Unavailable(error.to_string()))?;
             self.describe(true).await.map_err(topic_error)?;
-            // Only its plugins know if a stage is a join or a lookup.
-            if spec.stages.iter().any(|stage| stage.from.len() > 1 || !stage.tables.is_empty()) {
-                self.follow_neighbours().await.map_err(TopicError::Unavailable)?;
-            }
-            Ok(())
+            self.follow_neighbours().await.map(drop).map_err(TopicError::Unavailable)
         })
     }
 

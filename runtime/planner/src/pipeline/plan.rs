@@ -31,7 +31,7 @@ use millstream_description::{Description, Growth, Kind, Takes, Waits};
 use millstream_sql::{Columns, Query};
 use serde::{Deserialize, Serialize};
 
-pub use self::changed_keys::{joins_with_other_keys, with_key_writers};
+pub use self::changed_keys::with_key_writers;
 use self::edge::Edge;
 pub use self::facts::{Cluster, check_description, make_plan};
 use self::key_columns::JoinKey;

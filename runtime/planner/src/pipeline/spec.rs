@@ -107,7 +107,7 @@ pub struct PipelineSpec {
     pub legacy_parts: Vec<String>,
     /// Set likewise to the keys that deleted stages have left in topics.
     pub former_keys: BTreeMap<String, super::plan::KeyColumns>,
-    /// Set likewise to the pipelines of other workers. They only say which keys the inputs have.
+    /// Set likewise to the pipelines of other workers. They decide on keys and on the order of records, but not on kinds.
     pub neighbours: Arc<[Self]>,
     pub functions: Vec<FunctionSpec>,
     /// The schemas of the topics. Each comes after those that it refers to.

@@ -31,7 +31,7 @@ impl PipelineSpec {
 impl<'a> PresentKeys<'a> {
     fn of(spec: &'a PipelineSpec, all: &[PipelineSpec]) -> Option<Self> {
         let plan = spec.plan.as_ref().filter(|_| spec.compares_keys())?;
-        let unsplit = PipelineSpec { neighbours: spec.neighbours.clone(), ..spec.unsplit() };
+        let unsplit = spec.unsplit();
         let joins = join_keys(&unsplit, &plan.facts, all, &mut Problems::new(""));
         Some(Self { plan, joins, lookups: lookup_keys(&unsplit, &plan.facts, all) })
     }
@@ -55,7 +55,7 @@ pub fn with_key_writers(spec: &PipelineSpec, all: &[PipelineSpec]) -> Option<Pla
 }
 
 /// Returns the joins and lookups that were planned before another pipeline has given an input the key that it has now.
-pub fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> Vec<String> {
+pub(super) fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> Vec<String> {
     let Some(PresentKeys { plan, mut joins, mut lookups }) = PresentKeys::of(spec, all) else {
         return Vec::new();
     };

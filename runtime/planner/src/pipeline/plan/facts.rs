@@ -1,5 +1,6 @@
 //! Gathers the facts of a plan from the plugins, the topics and the other pipelines.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use millstream_description::{Description, Takes};
@@ -58,8 +59,9 @@ pub fn make_plan(
     facts.found.extend(found);
     plan_queries(spec, cluster.others, &mut facts, &mut problems);
     check_compacted_results(spec, &facts, config_of, &mut problems);
-    facts.join_keys = super::key_columns::join_keys(spec, &facts, cluster.others, &mut problems);
-    facts.lookup_keys = super::key_columns::lookup_keys(spec, &facts, cluster.others);
+    let wider = &Cluster { others: &spec.with_neighbours(cluster.others), ..*cluster };
+    facts.join_keys = super::key_columns::join_keys(spec, &facts, wider.others, &mut problems);
+    facts.lookup_keys = super::key_columns::lookup_keys(spec, &facts, wider.others);
     facts.old_totals = legacy::old_totals(spec, &facts, cluster.others);
     hash_new_keys(spec, cluster.others, shuffles, &mut facts);
     keep_shuffles(spec, shuffles, &mut facts, &mut problems);
@@ -81,7 +83,7 @@ pub fn make_plan(
     }
     facts.on_events.retain(|name| anew[name].is_regrouped && !parts[name].is_regrouped);
     forget_unchecked_origins(&mut facts, &parts);
-    facts.ordered = super::lost_order::ordered_topics(spec, cluster.others);
+    facts.ordered = super::lost_order::ordered_topics(spec, wider.others);
     let mut plan = Plan {
         version: VERSION,
         kinds: kinds(spec, &facts, &parts),
@@ -90,12 +92,12 @@ pub fn make_plan(
         deployed: None,
         may_narrow: true,
     };
-    super::spreading::note_spreading(spec, &mut plan, cluster);
+    super::spreading::note_spreading(spec, &mut plan, wider);
     check_uncomputed(spec, &plan, &mut problems);
     check_moved_inputs(spec, &plan, cluster, &mut problems);
     legacy::check(spec, &plan, cluster, &mut problems);
     check_other_readers(spec, &plan, cluster, &mut problems);
-    check_lost_order(spec, &plan, cluster, &mut problems);
+    check_lost_order(spec, &plan, wider, &mut problems);
     (plan, problems.into_sorted())
 }
 
@@ -106,6 +108,11 @@ fn forget_unchecked_origins(facts: &mut Facts, parts: &BTreeMap<String, PartPlan
 }
 
 impl PipelineSpec {
+    /// Returns the applied pipelines and its [`neighbours`](Self::neighbours).
+    pub(super) fn with_neighbours<'a>(&self, applied: &'a [Self]) -> Cow<'a, [Self]> {
+        if self.neighbours.is_empty() { applied.into() } else { [applied, &self.neighbours].concat().into() }
+    }
+
     /// True if this pipeline writes an input of another one, and so should be planned first.
     pub fn feeds(&self, other: &Self) -> bool {
         let mut inputs = other.stages.iter().flat_map(|part| &part.from);

@@ -71,7 +71,7 @@ pub(super) fn join_keys(
     problems: &mut Problems,
 ) -> BTreeMap<String, JoinKey> {
     let applied = others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
-    let foreign = foreign_to(spec, others);
+    let foreign: Vec<_> = others.iter().filter(|other| other.name != spec.name).collect();
     let mut keys = BTreeMap::new();
     for part in spec.stages.iter().filter(|part| !facts.rules_of(&part.name).is_legacy()) {
         let pipelines = Pipelines { own: (spec, facts), foreign: &foreign };
@@ -116,7 +116,7 @@ pub(super) fn lookup_keys(
     others: &[PipelineSpec],
 ) -> BTreeMap<String, KeyNames> {
     let applied = others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
-    let foreign = foreign_to(spec, others);
+    let foreign: Vec<_> = others.iter().filter(|other| other.name != spec.name).collect();
     let pipelines = Pipelines { own: (spec, facts), foreign: &foreign };
     let of_part = |part: &StageDefinition| {
         let mut plugins = facts.descriptions.get(&part.name)?.iter().enumerate();
@@ -151,15 +151,12 @@ pub(super) fn lookup_keys(
 /// [`former_keys`](PipelineSpec::former_keys).
 pub fn written_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> BTreeMap<String, KeyColumns> {
     let Some(plan) = &spec.plan else { return BTreeMap::new() };
-    let (unsplit, foreign) = (spec.unsplit(), foreign_to(spec, all));
+    let (unsplit, foreign) =
+        (spec.unsplit(), Vec::from_iter(all.iter().filter(|other| other.name != spec.name)));
     let pipelines = Pipelines { own: (&unsplit, &plan.facts), foreign: &foreign };
     let outputs = unsplit.stages.iter().flat_map(|part| &part.to);
     let keys = outputs.filter_map(|(topic, _)| Some((topic.clone(), pipelines.key_of(topic, 0)?)));
     keys.filter(|(_, key)| key.is_single()).collect()
-}
-
-fn foreign_to<'a>(spec: &'a PipelineSpec, all: &'a [PipelineSpec]) -> Vec<&'a PipelineSpec> {
-    all.iter().chain(&*spec.neighbours).filter(|other| other.name != spec.name).collect()
 }
 
 impl Plan {

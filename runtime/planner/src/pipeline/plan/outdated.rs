@@ -30,7 +30,9 @@ pub type OutdatedStages = BTreeMap<String, BTreeMap<String, Outdated>>;
 pub fn outdated_stages(mut all: Vec<PipelineSpec>, config_of: TopicConfig<'_>) -> OutdatedStages {
     let mut found = OutdatedStages::new();
     // The rounds tell the plans of their new writers, so this comes first.
-    let reordered = Vec::from_iter(all.iter().map(|spec| (spec.name.clone(), reordered_since(spec, &all))));
+    let reordered =
+        all.iter().map(|spec| (spec.name.clone(), reordered_since(spec, &spec.with_neighbours(&all))));
+    let reordered = Vec::from_iter(reordered);
     // In each round, a new kind passes at least one more pipeline.
     for _ in 0..all.len() {
         let mut is_settled = true;
@@ -67,7 +69,7 @@ pub fn outdated_stages(mut all: Vec<PipelineSpec>, config_of: TopicConfig<'_>) -
         }
     }
     for spec in &all {
-        for join in joins_with_other_keys(spec, &all) {
+        for join in joins_with_other_keys(spec, &spec.with_neighbours(&all)) {
             let message = "the key of one of its inputs has other columns now, or another writer, so it could pair the wrong rows: apply \
                            its file again";
             let outdated = Outdated { message: message.to_owned(), stops: true };
