@@ -17,7 +17,6 @@ __all__ = ["PATIENCE", "WAIT_MAX", "eventually", "until_at_least", "until_equal"
 
 IS_GATE: bool = "--gate" in sys.argv
 LONG_TESTS: list[Callable[..., None]] = []
-TESTS_OF_SEVERAL_PIPELINES: list[Callable[..., None]] = []
 
 # `timeout` ends a script with SIGTERM. As an exception, it also stops the script's servers.
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
@@ -31,16 +30,6 @@ def not_in_gate(test: Callable[..., None]) -> Callable[..., None]:
     """Marks a test for which only .ci/full has time."""
     LONG_TESTS.append(test)
     return test
-
-
-def not_on_workers(test: Callable[..., None]) -> Callable[..., None]:
-    """Marks a test of the kinds of another pipeline's topics. Workers know only its keys."""
-    TESTS_OF_SEVERAL_PIPELINES.append(test)
-    return test
-
-
-def tests_on(platform: str, tests: Sequence[Callable[..., None]]) -> list[Callable[..., None]]:
-    return [test for test in tests if platform != "workers" or test not in TESTS_OF_SEVERAL_PIPELINES]
 
 
 def chosen_platforms() -> list[str]:

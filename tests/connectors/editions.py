@@ -6,7 +6,7 @@ from collections import Counter
 from lost_input import configure
 
 from changing_rows import builtin
-from checks import chosen_platforms, equal, eventually, not_in_gate, not_on_workers, run_tests, tests_on, until_equal
+from checks import chosen_platforms, equal, eventually, not_in_gate, run_tests, until_equal
 from key_columns import TABLE, rows, send
 from node import Node
 from platforms import Cluster, Workers
@@ -164,7 +164,6 @@ def test_a_pipeline_stops_when_its_input_becomes_compacted(node):
 
 
 @not_in_gate
-@not_on_workers
 def test_a_sink_stops_when_another_pipeline_puts_it_into_doubt(node):
     def writer(kind):
         stage = builtin("filter", field="x", gte=1) | {"from": "w.in", "to": "w.out"}
@@ -176,11 +175,11 @@ def test_a_sink_stops_when_another_pipeline_puts_it_into_doubt(node):
         config = {"connection": server.connection(), "table": "copy", "key": ["id"]}
         plugins = {"rows": {"file": "builtin:postgres", "grants": server.grants(), "config": config}}
         sinks = {"copy": {"from": "w.out", "plugin": "rows"}}
-        node.apply(writer("events"))
+        node.apply_beside(writer("events"))
         node.apply({"pipeline": "s", "edition": 2, "plugins": plugins, "sinks": sinks})
         send(node, "w.in", [(1, {"id": 1, "x": 1})])
         until_equal(lambda: server.sql("TABLE copy"), "1|1", "the sink runs")
-        node.apply(writer("table"))
+        node.apply_beside(writer("table"))
         send(node, "w.in", [(2, {"id": 2, "x": 2})])
 
         def reasons():
@@ -192,12 +191,46 @@ def test_a_sink_stops_when_another_pipeline_puts_it_into_doubt(node):
         node.run("pipeline", "delete", "s")
 
 
+@not_in_gate
+def test_the_rows_of_another_pipeline_stay_rows_in_a_topic_that_is_not_compacted(node):
+    def writer(name):
+        stage = builtin("aggregate", by="shop", **COUNT) | {"from": f"{name}.in", "to": f"{name}.counts"}
+        topics = {f"{name}.in": {"partitions": 3}, f"{name}.counts": {"config": {"cleanup.policy": "delete"}}}
+        return {"pipeline": f"{name}_writer", "edition": 2, "topics": topics, "stages": {"counts": stage}}
+
+    def reader(name):
+        stage = builtin("aggregate", by=[], values={"n": {"sum": "n"}}) | {
+            "from": f"{name}.counts",
+            "to": f"{name}.all",
+        }
+        topics = {f"{name}.counts": {"config": {"cleanup.policy": "delete"}}, f"{name}.all": {}}
+        return {"pipeline": name, "edition": 2, "topics": topics, "stages": {"all": stage}}
+
+    node.apply_beside(writer("early"))
+    node.apply(reader("early"))
+    for sent in (1, 2):
+        send(node, "early.in", SALES.items())
+        until_equal(lambda: rows(node, "early.all"), {"[]": {"n": sent * len(SALES)}}, "each sale counts once")
+    node.delete_beside("early_writer")
+
+    node.apply(reader("late"))
+    node.apply_beside(writer("late"))
+    send(node, "late.in", SALES.items())
+    until_equal(lambda: len(rows(node, "late.counts")), 5, "the writer runs")
+    eventually(lambda: "takes the updates of a table" in node.attempt("status").stdout, "the reader stops")
+    equal([], node.records("late.all"))
+    node.apply(reader("late"))
+    send(node, "late.in", SALES.items())
+    until_equal(lambda: rows(node, "late.all"), {"[]": {"n": 2 * len(SALES)}}, "each sale counts once")
+    node.delete_beside("late_writer")
+
+
 def main():
     tests = [test for name, test in globals().items() if name.startswith("test_")]
     for platform in chosen_platforms():
         print(f"on {platform}", flush=True)
         with {"node": Node, "cluster": Cluster, "workers": Workers}[platform]() as node:
-            run_tests(tests_on(platform, tests), node)
+            run_tests(tests, node)
 
 
 if __name__ == "__main__":

@@ -136,7 +136,7 @@ def test_a_join_stops_if_another_pipeline_swaps_the_columns_later(node):
     whole = pipeline("later", [totals(["shop", "day"]), totals(["day", "shop"])])
     join = whole | {"stages": {"join": whole["stages"].pop("join")}}
     node.apply(join)
-    node.apply(whole | {"pipeline": "writers"})
+    node.apply_beside(whole | {"pipeline": "writers"})
     eventually(lambda: "has other columns now" in node.attempt("status").stdout, "the join has stopped")
     send(node, "later.sales", SALES.items())
     node.apply(join)
@@ -157,12 +157,10 @@ def test_a_field_finds_a_key_in_quotes_and_in_an_object(node):
 
 def main():
     tests = [test for name, test in globals().items() if name.startswith("test_")]
-    # `Workers` runs only the pipeline that was applied last.
-    of_workers = [test for test in tests if test is not test_a_join_stops_if_another_pipeline_swaps_the_columns_later]
     for platform in chosen_platforms():
         print(f"on {platform}", flush=True)
         with {"node": Node, "cluster": Cluster, "workers": Workers}[platform]() as node:
-            run_tests(of_workers if platform == "workers" else tests, node)
+            run_tests(tests, node)
 
 
 if __name__ == "__main__":

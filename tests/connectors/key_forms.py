@@ -4,9 +4,10 @@ import json
 import time
 from collections import Counter
 
-from changing_rows import builtin
-from checks import PATIENCE, chosen_platforms, equal, eventually, not_in_gate, run_tests, tests_on, until_equal
 from confluent_kafka import Producer
+
+from changing_rows import builtin
+from checks import PATIENCE, chosen_platforms, equal, eventually, not_in_gate, run_tests, until_equal
 from key_columns import COLUMNS, SALES, TABLE, query, rows, send, sums, totals
 from node import Node
 from platforms import Cluster, Workers
@@ -673,6 +674,7 @@ def test_a_tombstone_that_overtakes_its_version_ends_it(node):
 def test_two_writers_may_make_their_keys_of_other_fields(node):
     query = {"sql": 'SELECT code, count(*) AS n FROM "@codes" GROUP BY code'}
     readers = readers_of("totals") | timed_readers()
+    readers["foreign_totals"] |= {"read": "table"}
     topics = {"@later": TABLE, "@totals": TABLE | {"partitions": 1}, "@codes": EVENTS | {"columns": "code int"}}
     for edition in (1, 2):
         name = f"fields{edition}"
@@ -739,7 +741,7 @@ def main():
     for platform in chosen_platforms():
         print(f"on {platform}", flush=True)
         with {"node": Node, "cluster": Cluster, "workers": Workers}[platform]() as node:
-            run_tests(tests_on(platform, tests), node)
+            run_tests(tests, node)
 
 
 if __name__ == "__main__":

@@ -73,7 +73,7 @@ def test_totals_keep_their_order_if_their_stage_gives_them_new_keys(node: Node) 
 
 def behind_unnumbered(node: Node, name: str, gate: Row, orders: list[tuple[int, Row]]) -> Row:
     """Lets a pipeline spread the orders before it knows of a reader. Applies and returns that reader."""
-    node.apply(pipeline_of(f"{name}-giver", [AWAY]))
+    node.apply_beside(pipeline_of(f"{name}-giver", [AWAY]))
     produce(node, f"{name}-giver.in", orders)
     until_equal(lambda: len(node.records(f"{name}-giver.out")), len(orders), "all are spread")
     reader = pipeline_of(name, [gate])
@@ -110,7 +110,7 @@ def test_a_lost_order_that_changes_no_winner_stops_nothing(node: Node) -> None:
 
 @not_in_gate
 def test_versions_whose_order_another_pipeline_has_lost_stop_a_join(node: Node) -> None:
-    node.apply(pipeline_of("prices", [AWAY]))
+    node.apply_beside(pipeline_of("prices", [AWAY]))
     produce(node, "prices.in", ORDERS)
     until_equal(lambda: len(node.records("prices.out")), len(ORDERS), "all are spread")
     topics = {"price": "prices.out", "order": "sold.in"}
@@ -139,10 +139,12 @@ def test_a_stage_without_a_grace_is_planned_again_for_a_later_writer(node: Node)
     writer["stages"]["s0"]["to"] = "early.in"
     reader = pipeline_of("early", [builtin("dedupe", by="shop", within="1h", grace="none")])
     node.apply(reader)
-    assert "apply pipeline early again" in node.run("apply", "--json", node.write(writer))
+    if not isinstance(node, Workers):
+        assert "apply pipeline early again" in node.run("validate", "--json", node.write(writer))
+    node.apply_beside(writer)
     expect_stop(node, "another pipeline reorders its input now")
     node.apply(reader)
-    node.apply(writer)
+    node.apply_beside(writer)
     produce(node, "later.in", ORDERS)
     until_equal(lambda: ids(node, "early.out"), list(range(SHOPS)), "the first orders pass")
 
@@ -154,9 +156,6 @@ def main() -> None:
         test_a_gate_that_rejects_stops_before_it_passes_the_wrong_record,
         test_totals_keep_their_order_if_their_stage_gives_them_new_keys,
         test_a_stage_that_is_added_stops_at_a_tie_among_earlier_records,
-    ]
-    # Workers run only one pipeline.
-    with_two_pipelines = [
         test_a_tie_whose_order_another_pipeline_has_lost_stops_the_stage,
         test_a_lost_order_that_changes_no_winner_stops_nothing,
         test_versions_whose_order_another_pipeline_has_lost_stop_a_join,
@@ -165,7 +164,7 @@ def main() -> None:
     for name in chosen_platforms():
         print(f"on the {name}:", flush=True)
         with {"node": Node, "cluster": Cluster, "workers": Workers}[name]() as node:
-            run_tests(tests + (with_two_pipelines if name != "workers" else []), node)
+            run_tests(tests, node)
 
 
 if __name__ == "__main__":

@@ -97,6 +97,8 @@ class Workers(Node):
 
     def apply_beside(self, pipeline: dict[str, Any]) -> None:
         name, admin = pipeline["pipeline"], f"127.0.0.1:{free_port()}"
+        if name in self.beside:
+            self.beside[name][0].stop(PATIENCE)
         worker = self.launch(self.write(pipeline), admin, name)
         self.beside[name] = worker, admin
         worker.wait_until_ready("admin on http")
