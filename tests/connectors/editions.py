@@ -193,9 +193,11 @@ def test_a_sink_stops_when_another_pipeline_puts_it_into_doubt(node):
 
 @not_in_gate
 def test_the_rows_of_another_pipeline_stay_rows_in_a_topic_that_is_not_compacted(node):
+    uncompacted = {"partitions": 1, "config": {"cleanup.policy": "delete"}}
+
     def writer(name):
         stage = builtin("aggregate", by="shop", **COUNT) | {"from": f"{name}.in", "to": f"{name}.counts"}
-        topics = {f"{name}.in": {"partitions": 3}, f"{name}.counts": {"config": {"cleanup.policy": "delete"}}}
+        topics = {f"{name}.in": {"partitions": 3}, f"{name}.counts": uncompacted}
         return {"pipeline": f"{name}_writer", "edition": 2, "topics": topics, "stages": {"counts": stage}}
 
     def reader(name):
@@ -203,7 +205,7 @@ def test_the_rows_of_another_pipeline_stay_rows_in_a_topic_that_is_not_compacted
             "from": f"{name}.counts",
             "to": f"{name}.all",
         }
-        topics = {f"{name}.counts": {"config": {"cleanup.policy": "delete"}}, f"{name}.all": {}}
+        topics = {f"{name}.counts": uncompacted, f"{name}.all": {}}
         return {"pipeline": name, "edition": 2, "topics": topics, "stages": {"all": stage}}
 
     node.apply_beside(writer("early"))
@@ -212,6 +214,11 @@ def test_the_rows_of_another_pipeline_stay_rows_in_a_topic_that_is_not_compacted
         send(node, "early.in", SALES.items())
         until_equal(lambda: rows(node, "early.all"), {"[]": {"n": sent * len(SALES)}}, "each sale counts once")
     node.delete_beside("early_writer")
+    # A worker plans its file again at each start.
+    node.stop()
+    node.start()
+    send(node, "early.counts", [(shop, {"shop": shop, "n": 1}) for shop in range(5)])
+    until_equal(lambda: rows(node, "early.all"), {"[]": {"n": 5}}, "the topic still has rows")
 
     node.apply(reader("late"))
     node.apply_beside(writer("late"))

@@ -24,5 +24,4 @@ pub use self::health::{Health, TopicHealth};
 pub use self::peers::{ClusterLevel, Peers};
 pub use self::snapshot::{BrokerInfo, ClusterState, Document, Snapshot, TopicInfo, ViewInfo};
 pub use self::subjects::{NewSchema, SchemaReference, Subjects};
-pub(crate) use self::topics::introduce;
 pub use self::topics::{Neighbours, TopicError, Topics};

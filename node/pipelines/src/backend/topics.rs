@@ -16,18 +16,6 @@ pub struct Neighbours {
     pub former_keys: BTreeMap<String, KeyColumns>,
 }
 
-/// Tells a pipeline of its neighbours. Returns those that count as applied beside it.
-///
-/// On the workers of release 0.4, another pipeline did not decide if a topic has events or rows. So it does not in the first
-/// edition either.
-pub(crate) fn introduce(neighbours: &Arc<[PipelineSpec]>, spec: &mut PipelineSpec) -> Vec<PipelineSpec> {
-    if spec.edition > 1 {
-        return neighbours.to_vec();
-    }
-    spec.neighbours = Arc::clone(neighbours);
-    Vec::new()
-}
-
 /// The administration of topics. When a change returns, the snapshots of this node include it.
 pub trait Topics: Send + Sync {
     /// Returns the effective value of a topic's configuration; none if there is no such topic or key. Must not block.

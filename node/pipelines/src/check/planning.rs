@@ -15,7 +15,7 @@ use super::building::Building;
 use super::known_topics::{KnownTopics, MissingTopics};
 use super::legacy::{legacy_parts, offer_rebuild};
 use super::{Checker, FileOptions};
-use crate::backend::{ClusterLevel, Snapshot, introduce};
+use crate::backend::{ClusterLevel, Snapshot};
 use crate::checkpoints::require_level;
 use crate::dependencies::Dependencies;
 use crate::error::TransferError;
@@ -72,9 +72,8 @@ impl Checker {
         written.legacy_parts =
             legacy_parts(spec, snapshot, self.node.peers.cluster_level().current, *building);
         written.former_keys = History::former_keys(snapshot);
-        let mut others = applied_specs(snapshot);
         if let Some(neighbours) = self.node.topics.neighbours() {
-            others.extend(introduce(&neighbours.pipelines, &mut written));
+            written.neighbours = Some(neighbours.pipelines.clone());
             written.former_keys.extend(neighbours.former_keys.clone());
         }
         written.found = super::columns::within_level(&*self.node.peers, spec, found.clone())?;
@@ -86,6 +85,7 @@ impl Checker {
         let plugins = Uploaded { uploads: &self.uploads, document: &document, lent };
         self.node.runtime.check_capacity(spec, &plugins).map_err(|problem| vec![problem])?;
         let mut topics = KnownTopics::new(snapshot.clone(), &*self.node.topics, MissingTopics::Refused);
+        let mut others = applied_specs(snapshot);
         for earlier in preview.iter().flat_map(|preview| &preview.earlier) {
             topics.assume_applied(earlier, *update_topics);
             // An earlier file comes without its plugins, so its applied plan says more.

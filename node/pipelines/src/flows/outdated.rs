@@ -6,7 +6,7 @@ use std::time::Duration;
 use millstream_runtime::pipeline::{Outdated, OutdatedStages, outdated_stages};
 
 use super::NodeFlows;
-use crate::backend::{Neighbours, Snapshot, introduce};
+use crate::backend::{Neighbours, Snapshot};
 use crate::stored::document::PIPELINE;
 use crate::stored::history::{HISTORY, History, state_id};
 
@@ -35,10 +35,8 @@ impl NodeFlows {
         let has_news = known.neighbours.as_ref().map(Arc::as_ptr) != neighbours.as_ref().map(Arc::as_ptr);
         if known.version != version || has_news || now > known.since + AGE_MAX {
             let mut all = all.to_vec();
-            // A worker has one pipeline.
-            if let (Some(neighbours), [own]) = (&neighbours, &mut all[..]) {
-                let others = introduce(&neighbours.pipelines, own);
-                all.extend(others);
+            for own in &mut all {
+                own.neighbours = neighbours.as_ref().map(|neighbours| neighbours.pipelines.clone());
             }
             let stages = outdated_stages(all, &|topic, key| self.topics.config(topic, key));
             *known = Known { version, since: now, neighbours, stages, history: History::of_all(snapshot) };

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::KafkaBackend;
 use super::applied::{StoredPipelines, read_changed};
-use crate::backend::{DocumentError, Documents as _, Neighbours, introduce};
+use crate::backend::{DocumentError, Documents as _, Neighbours};
 use crate::key_writers::document_with_writers;
 use crate::stored::document::PIPELINE;
 use crate::stored::find_spec;
@@ -150,9 +150,7 @@ fn depends_on_writers(spec: &PipelineSpec) -> bool {
 
 /// Returns the stages of a pipeline whose plans don't fit these neighbours.
 fn outdated_beside<'a>(spec: &PipelineSpec, others: impl Iterator<Item = &'a PipelineSpec>) -> Vec<String> {
-    let mut own = spec.clone();
-    let mut all = introduce(&others.cloned().collect(), &mut own);
-    all.push(own);
+    let all = vec![PipelineSpec { neighbours: Some(others.cloned().collect()), ..spec.clone() }];
     outdated_stages(all, &|_, _| None).remove(&spec.name).unwrap_or_default().into_keys().collect()
 }
 

@@ -14,6 +14,7 @@ mod key_columns;
 mod lags;
 mod legacy;
 mod lost_order;
+mod neighbours;
 mod optional_state;
 mod outdated;
 mod planner;

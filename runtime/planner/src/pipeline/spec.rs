@@ -107,8 +107,8 @@ pub struct PipelineSpec {
     pub legacy_parts: Vec<String>,
     /// Set likewise to the keys that deleted stages have left in topics.
     pub former_keys: BTreeMap<String, super::plan::KeyColumns>,
-    /// Set likewise to the pipelines of other workers. They decide on keys and on the order of records, but not on kinds.
-    pub neighbours: Arc<[Self]>,
+    /// Set likewise on workers, to the pipelines of other workers.
+    pub neighbours: Option<Arc<[Self]>>,
     pub functions: Vec<FunctionSpec>,
     /// The schemas of the topics. Each comes after those that it refers to.
     pub schemas: Vec<SchemaSpec>,
@@ -141,7 +141,7 @@ impl PipelineSpec {
             amendable_queries: Vec::new(),
             legacy_parts: Vec::new(),
             former_keys: BTreeMap::new(),
-            neighbours: Arc::default(),
+            neighbours: None,
             functions: Vec::new(),
             schemas: Vec::new(),
             plugins: Vec::new(),

@@ -1,6 +1,5 @@
 //! Gathers the facts of a plan from the plugins, the topics and the other pipelines.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use millstream_description::{Description, Takes};
@@ -11,6 +10,7 @@ use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use super::super::topics::TopicCatalogue;
 use super::edge::Edge;
 use super::lost_order::check_lost_order;
+use super::neighbours::Remembered;
 use super::optional_state::remove_impossible_state;
 use super::outdated::outdated_stages;
 use super::planner::{decide, foreign_origins, kinds, outputs_in, writes};
@@ -37,11 +37,15 @@ pub struct Cluster<'a> {
 pub fn make_plan(
     spec: &PipelineSpec,
     describe: &dyn Fn(&StageDefinition) -> Vec<Description>,
-    cluster: &Cluster<'_>,
+    applied: &Cluster<'_>,
     shuffles: &BTreeMap<String, Shuffle>,
 ) -> (Plan, Vec<Problem>) {
+    let cluster = &Cluster { others: &spec.deciding_kinds(applied.others), ..*applied };
+    let wider = &Cluster { others: &spec.with_neighbours(applied.others), ..*applied };
+    let remembered = Remembered::of(spec, applied.others);
     let config_of: TopicConfig<'_> = &|topic, key| cluster.topics.config_of(topic, key);
     let mut facts = of_cluster(spec, config_of, cluster.others);
+    remembered.iter().for_each(|remembered| remembered.keep_kinds(&mut facts));
     let names = spec.stages.iter().map(|part| part.name.clone());
     facts.current = names.filter(|name| !spec.legacy_parts.contains(name)).collect();
     let mut problems = Problems::new(&spec.file);
@@ -59,7 +63,6 @@ pub fn make_plan(
     facts.found.extend(found);
     plan_queries(spec, cluster.others, &mut facts, &mut problems);
     check_compacted_results(spec, &facts, config_of, &mut problems);
-    let wider = &Cluster { others: &spec.with_neighbours(cluster.others), ..*cluster };
     facts.join_keys = super::key_columns::join_keys(spec, &facts, wider.others, &mut problems);
     facts.lookup_keys = super::key_columns::lookup_keys(spec, &facts, wider.others);
     facts.old_totals = legacy::old_totals(spec, &facts, cluster.others);
@@ -71,19 +74,15 @@ pub fn make_plan(
     facts.on_events.clone_from(&on_events);
     let parts = decide(spec, &facts, &mut problems);
     on_events.retain(|name| anew[name].is_regrouped);
-    for part in
-        spec.stages.iter().filter(|part| on_events.contains(&part.name) && parts[&part.name].is_regrouped)
-    {
-        let message = format!(
-            "stage {:?} now reads a table, so it stops if it has state that was made of events",
-            part.name
-        );
-        let remedy = format!("{}; or write \"read: events\" in the stage", rebuild_of(spec));
-        problems.warning(part.place, message, Some(remedy));
+    let is_regrouped =
+        |part: &&StageDefinition| on_events.contains(&part.name) && parts[&part.name].is_regrouped;
+    for part in spec.stages.iter().filter(is_regrouped) {
+        warn_of_events(spec, part, &mut problems);
     }
     facts.on_events.retain(|name| anew[name].is_regrouped && !parts[name].is_regrouped);
     forget_unchecked_origins(&mut facts, &parts);
     facts.ordered = super::lost_order::ordered_topics(spec, wider.others);
+    remembered.iter().for_each(|remembered| remembered.keep_numbers(&mut facts));
     let mut plan = Plan {
         version: VERSION,
         kinds: kinds(spec, &facts, &parts),
@@ -93,12 +92,22 @@ pub fn make_plan(
         may_narrow: true,
     };
     super::spreading::note_spreading(spec, &mut plan, wider);
+    remembered.iter().for_each(|remembered| remembered.keep_lost_order(&mut plan.facts));
     check_uncomputed(spec, &plan, &mut problems);
     check_moved_inputs(spec, &plan, cluster, &mut problems);
     legacy::check(spec, &plan, cluster, &mut problems);
-    check_other_readers(spec, &plan, cluster, &mut problems);
+    check_other_readers(spec, &plan, applied, &mut problems);
     check_lost_order(spec, &plan, wider, &mut problems);
     (plan, problems.into_sorted())
+}
+
+fn warn_of_events(spec: &PipelineSpec, part: &StageDefinition, problems: &mut Problems) {
+    let message = format!(
+        "stage {:?} now reads a table, so it stops if it has state that was made of events",
+        part.name
+    );
+    let remedy = format!("{}; or write \"read: events\" in the stage", rebuild_of(spec));
+    problems.warning(part.place, message, Some(remedy));
 }
 
 /// They may be topics that the pipeline's team may not see, and nodes below level 5 can't read a plan that has any.
@@ -108,11 +117,6 @@ fn forget_unchecked_origins(facts: &mut Facts, parts: &BTreeMap<String, PartPlan
 }
 
 impl PipelineSpec {
-    /// Returns the applied pipelines and its [`neighbours`](Self::neighbours).
-    pub(super) fn with_neighbours<'a>(&self, applied: &'a [Self]) -> Cow<'a, [Self]> {
-        if self.neighbours.is_empty() { applied.into() } else { [applied, &self.neighbours].concat().into() }
-    }
-
     /// True if this pipeline writes an input of another one, and so should be planned first.
     pub fn feeds(&self, other: &Self) -> bool {
         let mut inputs = other.stages.iter().flat_map(|part| &part.from);

@@ -38,7 +38,7 @@ pub fn outdated_stages(mut all: Vec<PipelineSpec>, config_of: TopicConfig<'_>) -
         let mut is_settled = true;
         for at in 0..all.len() {
             let spec = &all[at];
-            let mut facts = of_cluster(spec, config_of, &all);
+            let mut facts = of_cluster(spec, config_of, &spec.deciding_kinds(&all));
             let mut problems = Problems::new("");
             let Some(applied) = spec.plan.as_deref() else {
                 let described =
