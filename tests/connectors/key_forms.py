@@ -708,6 +708,15 @@ def test_the_first_edition_runs_on_when_a_composite_key_gets_a_writer(node):
     node.run("pipeline", "delete", "trips")
 
 
+@not_in_gate
+def test_edition_2_rejects_json_keys_in_a_join_by_the_keys_of_two_stages(node):
+    stages = {"a": totals("k"), "b": totals("k"), "timed": by_time("a", "b", as_of="b")}
+    apply(node, "bare", stages, {"@b": TABLE}, edition=2)
+    send(node, "bare.b", [('"EUR"', {"k": "EUR"})])
+    expect_stop(node, "a join by time would miss it")
+    node.run("pipeline", "delete", "bare")
+
+
 def test_a_plugin_before_a_join_gets_the_key_as_it_was_written(node):
     timed = by_time("in", "b", ("k", "$key"))
     plugins = [builtin("jq", program=". + {key: $key}"), {key: timed.pop(key) for key in ("plugin", "config")}]

@@ -139,9 +139,10 @@ def test_a_stage_without_a_grace_is_planned_again_for_a_later_writer(node: Node)
     writer["stages"]["s0"]["to"] = "early.in"
     reader = pipeline_of("early", [builtin("dedupe", by="shop", within="1h", grace="none")])
     node.apply(reader)
-    if not isinstance(node, Workers):
-        assert "apply pipeline early again" in node.run("validate", "--json", node.write(writer))
-    node.apply_beside(writer)
+    if isinstance(node, Workers):
+        node.apply_beside(writer)
+    else:
+        assert "apply pipeline early again" in node.run("apply", "--json", node.write(writer))
     expect_stop(node, "another pipeline reorders its input now")
     node.apply(reader)
     node.apply_beside(writer)
