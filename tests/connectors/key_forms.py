@@ -717,6 +717,58 @@ def test_edition_2_rejects_json_keys_in_a_join_by_the_keys_of_two_stages(node):
     node.run("pipeline", "delete", "bare")
 
 
+@not_in_gate
+def test_a_paused_reader_passes_the_rows_of_an_edit_that_was_rolled_back(node):
+    topics = {"edited.in": EVENTS, "edited.totals": TABLE}
+
+    def write_by(field, groups):
+        stage = totals(field) | {"from": "edited.in", "to": "edited.totals"}
+        node.apply_beside({"pipeline": "edited_writer", "edition": 2, "topics": topics, "stages": {"totals": stage}})
+        until_equal(lambda: sorted(rows(node, "edited.totals")), sorted(groups), f"the totals by {field}")
+
+    readers = readers_of("totals")
+    apply(node, "edited", readers, topics | {"@later": TABLE}, edition=2)
+    groups, codes = ["a", "1.10"], ["2.50", '"x"']
+    send(node, "edited.in", enumerate({"k": k, "code": code, "total": 1} for k, code in zip(groups, codes, strict=True)))
+    write_by("k", groups)
+    node.run("pipeline", "pause", "edited")
+    write_by("code", codes)
+    write_by("k", groups)
+    send(node, "edited.later", enumerate({"n": n, "k": k} for n, k in enumerate((2.5, '"x"', 1.1, "1.10", "a"))))
+    node.run("pipeline", "resume", "edited")
+    expected = {0: None, 1: None, 2: None, 3: ["1.10"], 4: ["a"]}
+    for reader in readers:
+        until_equal(lambda of=f"edited.{reader}": found_groups(node, of), expected, reader)
+    node.delete_beside("edited_writer")
+    node.run("pipeline", "delete", "edited")
+
+
+@not_in_gate
+def test_a_join_stops_before_a_later_writer_hides_a_text_with_quotes(node):
+    stages = {
+        "foreign": readers_of("totals")["foreign_totals"],
+        "as_of": timed_readers()["as_of"],
+        "keys": join("later", "totals", unmatched="a"),
+    }
+    for reader, stage in stages.items():
+        name = f"hides_{reader}"
+        apply(node, name, {reader: stage}, {"@later": TABLE, "@totals": TABLE | {"partitions": 1}}, edition=2)
+        # A tombstone with the same bytes is no other key.
+        send(node, f"{name}.totals", [('"x"', {"k": '"x"'}), ('"x"', None), ('"x"', {"k": '"x"'})])
+        node.run("pipeline", "flush", name)
+        writer = totals("k") | {"from": f"{name}.in", "to": f"{name}.totals"}
+        node.apply_beside({"pipeline": f"{name}_writer", "edition": 2, "stages": {"totals": writer}})
+        send(node, f"{name}.in", [(0, {"k": "x", "total": 1})])
+        expect_stop(node, "would replace the row of a text with quotes")
+        if reader != "keys":
+            node.run("pipeline", "rebuild", name)
+            send(node, f"{name}.later", enumerate({"n": n, "k": k} for n, k in enumerate(("x", '"x"'))))
+            node.run("pipeline", "flush", name)
+            equal({0: ["x"], 1: ['"x"']}, found_groups(node, f"{name}.{reader}"))
+        node.delete_beside(f"{name}_writer")
+        node.run("pipeline", "delete", name)
+
+
 def test_a_plugin_before_a_join_gets_the_key_as_it_was_written(node):
     timed = by_time("in", "b", ("k", "$key"))
     plugins = [builtin("jq", program=". + {key: $key}"), {key: timed.pop(key) for key in ("plugin", "config")}]

@@ -2,7 +2,7 @@
 //!
 //! The plan names that field. Only the row itself counts as evidence, because producers may write to the same table.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{Decimal, FieldPath, twins};
 
@@ -19,6 +19,8 @@ pub enum KeyField {
 
 impl KeyField {
     /// Looks for the field in the row, and in the sides of a join. Totals write a path like `a.b` as one name.
+    ///
+    /// A row from before an edit of the writer has its key in another field.
     #[must_use]
     pub fn of(key: &[u8], row: &[u8], field: &str) -> Self {
         let paths = [FieldPath::direct(vec![field.to_owned()]), FieldPath::new(field)];
@@ -30,7 +32,9 @@ impl KeyField {
             let Ok(Value::Object(sides)) = serde_json::from_slice(row) else { return None };
             sides.values().find_map(|side| read(side.to_string().as_bytes()))
         };
-        read(row).or_else(in_sides).unwrap_or(Self::Unknown)
+        // The text `null` in another field may only be a label for the group null.
+        let in_another = || text_of_key(key, row).filter(|_| !twins::is_shared(key)).map(Self::Text);
+        read(row).or_else(in_sides).or_else(in_another).unwrap_or(Self::Unknown)
     }
 
     fn of_json(key: &[u8], json: &str) -> Self {
@@ -44,6 +48,33 @@ impl KeyField {
         }
     }
 }
+
+/// Returns a text at any depth of a row that has the bytes of its key. A query's key also has the name of that field.
+fn text_of_key(key: &[u8], row: &[u8]) -> Option<String> {
+    fn find(key: &[u8], object: &Value) -> Option<String> {
+        object.as_object()?.iter().find_map(|(name, value)| match value {
+            Value::String(text) => {
+                let is_key = key == text.as_bytes() || key == json!({name: text}).to_string().as_bytes();
+                is_key.then(|| text.clone())
+            }
+            _ => find(key, value),
+        })
+    }
+    find(key, &serde_json::from_slice(row).ok()?)
+}
+
+/// True if a key looks like JSON, but its row has it as a text with these quotes.
+#[must_use]
+pub fn is_text_with_quotes(key: &[u8], row: &[u8]) -> bool {
+    key.contains(&b'"')
+        && row.contains(&b'\\')
+        && text_of_key(key, row).is_some_and(|text| text.as_bytes() == key)
+}
+
+/// Says why a join stops when another key would replace [such a row](is_text_with_quotes).
+pub const REPLACES_TEXT_WITH_QUOTES: &str = "its key would replace the row of a text with quotes, like x that of \"x\", which \
+     the join has stored as a producer's JSON: if a stage writes the table now, run `millstream pipeline rebuild` for this \
+     pipeline; otherwise join by that field, with `by`";
 
 /// True if a key is this text, or is JSON with it, like `"1.10"`, `["1.10"]` and `{"k":"1.10"}`.
 fn has_text(key: &[u8], text: &str) -> bool {
@@ -65,7 +96,8 @@ fn has_value(key: &[u8], json: &str) -> bool {
 pub fn doubt_about(key: &[u8]) -> String {
     format!(
         "the key {} of the table may stand for a text or for another value, and its row does not show which: keep the \
-         field of which that key is made in the rows",
+         field of which that key is made in the rows. If the table's writer had another key before, run \
+         `millstream pipeline rebuild` for this pipeline",
         String::from_utf8_lossy(key)
     )
 }
@@ -89,6 +121,11 @@ mod tests {
             ("1.10", r#"{"a":{"k":5},"b":{"k":"1.10"}}"#, "k", text("1.10")),
             (r#"{"k": 7.0}"#, r#"{"k":7}"#, "k", KeyField::Other),
             ("null", "no JSON", "k", KeyField::Unknown),
+            ("1.10", r#"{"k":"a","before":"1.10"}"#, "k", text("1.10")),
+            (r#""x""#, r#"{"before":{"k2":"\"x\""}}"#, "k", text(r#""x""#)),
+            (r#"{"before":"7.0"}"#, r#"{"before":"7.0"}"#, "k", text("7.0")),
+            (r#""x""#, r#"{"label":"x"}"#, "k", KeyField::Unknown),
+            ("null", r#"{"label":"null"}"#, "k", KeyField::Unknown),
         ] {
             assert_eq!(KeyField::of(key.as_bytes(), row.as_bytes(), field), expected, "{key} {row}");
         }

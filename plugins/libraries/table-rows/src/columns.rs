@@ -12,7 +12,7 @@ pub const COLUMNS_HEADER: &str = "__by.columns";
 pub const SELECTED_HEADER: &str = "__by.selected";
 /// In [`FOUND_HEADER`](millstream_sdk::description::FOUND_HEADER): the key is made of a text.
 pub const AS_TEXT: &[u8] = b"text";
-/// The row lacks the field that a stage has made the key of.
+/// A stage has made the key of a field, but no field of the row has it.
 pub const IN_DOUBT: &[u8] = b"doubt";
 /// The same in the first edition, for a key like `"x"`. The text x finds it if no row has that key.
 pub const MAY_BE_JSON: &[u8] = b"quotes";

@@ -10,8 +10,12 @@ use millstream_sdk::description::READING_HEADER;
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 use record_gate::{Held, Waiting, order_of};
+use serde::{Deserialize, Serialize};
+use table_rows::key_field::{REPLACES_TEXT_WITH_QUOTES, is_text_with_quotes};
 use table_rows::shuffle::{Change, Envelopes};
-use table_rows::{MadeWith, STEP_BYTES, STEP_ROWS, WORK, changed, check_whole, plain_key, prefix_of};
+use table_rows::{
+    MadeWith, STEP_BYTES, STEP_ROWS, WORK, changed, check_whole, ignores_quotes, plain_key, prefix_of,
+};
 
 use crate::IGNORED_RECORDS;
 use crate::config::Plan;
@@ -27,6 +31,15 @@ const DELETED: &str = "null";
 /// The time of a version as bytes that sort the latest one first, and its JSON.
 type Version = (Vec<u8>, Vec<u8>);
 
+/// The latest version of a producer's key like `"x"`, if one of its rows has had that key as a text.
+#[derive(Clone, Serialize, Deserialize)]
+struct Quoted {
+    key: String,
+    at: i64,
+    /// False if the version is a delete, or lacks the text.
+    is_text: bool,
+}
+
 pub(crate) struct AsOf {
     plan: Plan,
     made_with: MadeWith,
@@ -36,6 +49,8 @@ pub(crate) struct AsOf {
     versions: State<Bytes>,
     /// By a key like `1.1`, its other spellings that have versions, like `1.10` or `"1.1"`.
     spellings: State<BTreeSet<Vec<u8>>>,
+    /// By the key under which the versions are stored, like x.
+    quoted: State<Quoted>,
     /// By version and origin, the last place of the records that had a number. By version and `!`, the lane of those that
     /// have lost their origin, or nothing if they have several.
     places: State<Bytes>,
@@ -53,6 +68,7 @@ impl AsOf {
             envelopes: Envelopes::new()?,
             versions: State::open("versions")?,
             spellings: State::open("spellings")?,
+            quoted: State::open("quoted")?,
             places: State::open("places")?,
             answered: State::open("answered")?,
             timers: Timers::open()?,
@@ -94,13 +110,17 @@ impl AsOf {
         // In a stage's table, `"x"` is a text or the JSON of x. A tombstone does not show which, so both are stored by their bytes.
         let json = written.json().filter(|_| record.header(READING_HEADER).is_some());
         let spelling = json.or(written.spelling());
-        let version = version_key(&prefix_of(spelling.unwrap_or(key)), at);
+        let prefix = prefix_of(spelling.unwrap_or(key));
+        let version = version_key(&prefix, at);
         if self.is_replaced(&version, record)?
             || (self.answered.get(prefix_of(key))? >= Some(at) && !self.plan.takes_late(at)?)
         {
             return Ok(());
         }
         self.check_tie(&version, record, value)?;
+        if ignores_quotes() && json.is_none() {
+            self.check_quotes(&prefix, written.json(), value, at)?;
+        }
         if let Some(bytes @ [b'"' | b'{', ..]) = json.or(written.text()) {
             self.end_version_of_producer(bytes, at)?;
         }
@@ -111,6 +131,22 @@ impl AsOf {
             }
         }
         self.versions.put(version, Bytes::from(&*written.stored(value)))
+    }
+
+    /// Stops before another key hides the versions of a text with quotes. A later writer would keep the two apart.
+    fn check_quotes(&mut self, prefix: &[u8], json: Option<&[u8]>, value: &str, at: i64) -> Result<()> {
+        let is_text = json.is_some_and(|key| is_text_with_quotes(key, value.as_bytes()));
+        let key = String::from_utf8_lossy(json.unwrap_or_default());
+        match self.quoted.get(prefix)? {
+            Some(latest) if latest.key != key && (latest.is_text || at < latest.at) => {
+                Err(Error::stop(REPLACES_TEXT_WITH_QUOTES))
+            }
+            Some(latest) if at < latest.at => Ok(()),
+            latest if is_text || latest.as_ref().is_some_and(|latest| latest.key == key) => {
+                self.quoted.put(prefix, Quoted { key: key.into_owned(), at, is_text })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Ends the version that a key had before its table had a writer. That one is stored by its plain key.

@@ -8,7 +8,7 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, Expected, JsonFields};
 use serde::{Deserialize, Serialize};
 use table_rows::columns::{AS_JSON, AS_TEXT, COLUMNS_HEADER, IN_DOUBT, MAY_BE_JSON};
-use table_rows::key_field::doubt_about;
+use table_rows::key_field::{REPLACES_TEXT_WITH_QUOTES, doubt_about, is_text_with_quotes};
 use table_rows::{
     MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, check_same_partition, check_same_table,
     check_whole, continue_at_once, has_only_null, ignores_quotes, key_of_values, origin_of, plain_key,
@@ -23,6 +23,9 @@ use crate::json::Json;
 const MAIN: usize = 0;
 const OTHER: usize = 1;
 const STORES: [&str; 2] = ["rows", "partners"];
+
+const ONE_KEY: &str = "two of its table's keys, like x and \"x\", are one key beside those of a producer: join by a foreign \
+     key, or remove the quotes from the field";
 
 pub(crate) struct Tables {
     plan: Plan,
@@ -64,6 +67,19 @@ struct Row {
     /// True if the row shows that its key is JSON, so that it replaces one with the plain key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_json: bool,
+    /// True if it is stored by its plain key, but has the written one as a text. A later writer would keep the two apart.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_quotes: bool,
+}
+
+impl Row {
+    /// Stops the stage unless a key, if it is not plain, is `written` like that of this row.
+    fn check_bytes(&self, written: Option<&[u8]>) -> Result<()> {
+        match self.spelling.as_ref().map(String::as_bytes) == written.map(prefix_of).as_deref() {
+            true => Ok(()),
+            false => Err(Error::stop(REPLACES_TEXT_WITH_QUOTES)),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,16 +162,24 @@ impl Tables {
         let key = json.as_ref().map_or(key, String::as_bytes);
         let Some(key) = self.stored_key(table, record, key)? else { return Ok(()) };
         let old = self.rows[table].get(&key)?;
+        let written = record.key().filter(|written| *written != key);
+        let may_be_text = record.header(WRITTEN_HEADER).is_some();
+        let has_quotes = ignores_quotes()
+            && reading.is_none()
+            && !may_be_text
+            && written.zip(record.value()).is_some_and(|(key, row)| is_text_with_quotes(key, row));
         // Without a foreign key, only a text that looks like JSON has a spelling. Another spelling is another row.
-        let is_spelt = !self.by.is_empty() || is_json || record.header(WRITTEN_HEADER).is_some();
-        let spelling = record.key().filter(|written| is_spelt && *written != key);
+        let is_spelt = !self.by.is_empty() || is_json || may_be_text;
+        let spelling = written.filter(|_| is_spelt || has_quotes);
         let spelling = spelling.map(|written| String::from_utf8(prefix_of(written))).transpose()?;
-        let is_another = |old: &Row| old.spelling != spelling && !old.is_json && !is_json;
-        if self.by.is_empty() && old.as_ref().is_some_and(is_another) {
-            return Err(Error::stop(
-                "two of its table's keys, like x and \"x\", are one key beside those of a producer: join by a foreign key, \
-                 or remove the quotes from the field",
-            ));
+        // An update may add the text to a row whose spelling was not stored.
+        let is_another = |old: &Row| old.spelling != spelling && (is_spelt || old.spelling.is_some());
+        match &old {
+            Some(old) if old.has_quotes => old.check_bytes(written)?,
+            Some(old) if self.by.is_empty() && is_another(old) && !old.is_json && !is_json => {
+                return Err(Error::stop(ONE_KEY));
+            }
+            _ => {}
         }
         old.iter().try_for_each(|old| check_same_table(&old.origin, &origin))?;
         old.iter().try_for_each(|old| check_same_partition(&old.origin, &origin))?;
@@ -176,6 +200,7 @@ impl Tables {
                     spelling,
                     found: Found::of(record),
                     is_json,
+                    has_quotes,
                 })
             }
             _ => None,

@@ -144,7 +144,8 @@ impl Columns {
         let third = twins::json_of_third(value);
         match &names[..] {
             [name] if !row.windows(third.len()).any(|part| part == third) => Err(format!(
-                "{name} has both the text \"{}\" and that value without quotes, which are one key in a join: give the field one type",
+                "{name} has both the text \"{}\" and that value without quotes, which are one key in a join: give the field one \
+                 type, and pass this record with `on_error: {{dead_letter: TOPIC}}`",
                 String::from_utf8_lossy(value)
             )
             .into()),
