@@ -7,6 +7,7 @@
 
 mod ports;
 
+use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
 use std::io::{self, Read as _, Write as _};
 use std::net::SocketAddr;
@@ -23,6 +24,7 @@ use millstream_pipelines::backend::{Subjects, Watch};
 use millstream_pipelines::{
     Bindings, Dependencies, JoinError, Joining, KafkaBackend, Pipelines, Plugins, Services,
 };
+use millstream_runtime::clock::SharedClock;
 use millstream_runtime::engine::register_metrics;
 use millstream_runtime::grants::Grants;
 use millstream_runtime::loader::PluginEngine;
@@ -66,7 +68,23 @@ pub struct WorkerRequest {
     pub file: ApplyRequest,
     /// True if the file may replace the one that other workers run.
     pub replaces: bool,
+    /// The other pipelines that share topics with this one. By default, any may.
+    pub other_pipelines: Option<BTreeSet<String>>,
     pub owner: Owner,
+}
+
+impl WorkerRequest {
+    fn joining(&self, home: Uuid, plugins: &Arc<Plugins>, clock: &SharedClock) -> Joining {
+        Joining {
+            connector: self.connector.clone(),
+            file: self.file.clone(),
+            replaces: self.replaces,
+            other_pipelines: self.other_pipelines.clone(),
+            home,
+            plugins: Arc::clone(plugins),
+            clock: Arc::clone(clock),
+        }
+    }
 }
 
 pub struct Worker {
@@ -91,7 +109,6 @@ impl Worker {
     }
 
     async fn open(config: BrokerConfig, request: WorkerRequest) -> Result<Self, WorkerError> {
-        let WorkerRequest { connector, registry: address, file, replaces, owner } = request;
         let (home_file, home) = lock_home(&config.data_dir)?;
         let (tasks, mut registry) = (TaskTracker::new(), metrics::registry());
         let mut admin = crate::serve_admin(&config, &mut registry, Starting::default(), &tasks).await?;
@@ -106,10 +123,10 @@ impl Worker {
         let engine = Arc::new(PluginEngine::new(crate::engine_config(&node_config)?));
         let access = BucketAccess::new(&config).map_err(NodeError::from)?;
         let environment = crate::environment(&node_config, &access, calls_max)?;
+        let joining = request.joining(home, &plugins, &clock);
+        let WorkerRequest { connector, registry: address, owner, .. } = request;
         let bootstrap = connector.bootstrap();
-        let joining =
-            Joining { connector, file, replaces, home, plugins: plugins.clone(), clock: clock.clone() };
-        let connector: Arc<dyn Connector> = Arc::new(joining.connector.clone());
+        let connector: Arc<dyn Connector> = Arc::new(connector);
         let (backend, has_to_apply) = KafkaBackend::join(joining).await?;
         admin.owner = Some(if has_to_apply { owner } else { owner.applying([]) });
         state_stores.follow_tombstone_retention(backend.tombstone_retention());

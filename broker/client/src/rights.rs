@@ -51,6 +51,10 @@ impl Rights {
         self.0.values().any(|operations| operations.contains(&operation))
     }
 
+    pub fn has_topic(&self, name: ResourceName) -> bool {
+        self.0.contains_key(&(ResourceType::Topic, name))
+    }
+
     fn add(&mut self, kind: ResourceType, name: ResourceName, operations: &[Operation]) {
         self.0.entry((kind, name)).or_default().extend(operations);
     }

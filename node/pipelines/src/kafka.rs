@@ -99,6 +99,8 @@ pub struct Joining {
     pub file: ApplyRequest,
     /// True if the file may replace the one that other workers run.
     pub replaces: bool,
+    /// The other pipelines that share topics with this one. By default, any may.
+    pub other_pipelines: Option<BTreeSet<String>>,
     /// The id of the worker's data directory. A worker that starts again with it takes its old place at once.
     pub home: Uuid,
     pub plugins: Arc<Plugins>,
@@ -197,7 +199,7 @@ impl KafkaBackend {
             writing: tokio::sync::Mutex::default(),
             heartbeats: Mutex::default(),
             open_queries: OpenQueries::default(),
-            neighbourhood: neighbours::Neighbourhood::default(),
+            neighbourhood: neighbours::Neighbourhood::new(joining.other_pipelines.clone()),
             upstream: upstream::Upstream::default(),
             queries: OnceLock::new(),
             problems: OwnProblems::default(),

@@ -39,6 +39,11 @@ pub(super) struct WorkerArgs {
     /// If the workers of this pipeline run another file, make all of them run this one
     #[arg(long)]
     replace: bool,
+
+    /// The pipelines that write this one's inputs or read its outputs, or "" if there are none. With edition 2, the worker
+    /// otherwise needs the right to read the documents of all pipelines
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    other_pipelines: Option<Vec<String>>,
 }
 
 impl WorkerArgs {
@@ -52,6 +57,9 @@ impl WorkerArgs {
             (true, file, None) => return Ok(file),
             (true, ..) => "a worker runs one pipeline: start `millstream run --bootstrap` for each file",
             (false, ..) if self.replace => "--replace concerns the workers on a cluster: add --bootstrap",
+            (false, ..) if self.other_pipelines.is_some() => {
+                "--other-pipelines concerns the workers on a cluster: add --bootstrap"
+            }
             (false, ..) if self.registry.is_some() => {
                 "--registry names the registry of a cluster: add --bootstrap"
             }
@@ -89,6 +97,9 @@ pub(super) fn start(
         registry,
         file: ApplyRequest { file: file.name.clone(), text: file.text.clone(), plugins },
         replaces: args.replace,
+        other_pipelines: args.other_pipelines.as_ref().map(|names| {
+            names.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect()
+        }),
         owner: settings.owner.clone(),
     };
     let worker = runtime.block_on(Worker::start(config, request)).map_err(|error| match error {

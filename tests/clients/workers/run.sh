@@ -374,6 +374,55 @@ YAML
   equal "" "$("$millstream" topic list -b "$plain" --internal | grep 'built.build-')" "topics of the build"
 }
 
+# acl OPTION ...: adds or removes a right of alice.
+acl() {
+  tool org.apache.kafka.tools.AclCommand --bootstrap-server "$scram" --command-config "$(scram_config admin)" \
+    --allow-principal User:alice "$@" > /dev/null
+}
+
+has_logged() { grep -q "$2" "$work/$name.$1.log"; }
+
+test_a_worker_of_edition_2_runs_only_while_it_can_know_the_writers() {
+  begin hidden hidden.in hidden.totals hidden.later hidden.out
+  local reader admin
+  cat > "$work/hidden.yaml" << YAML
+pipeline: hidden
+edition: 2
+stages:
+  s: {from: hidden.later, to: hidden.out, tables: {t: hidden.totals}, plugin: builtin:enrich, config: {table: t, by: k}}
+YAML
+  cat > "$work/secret.yaml" << YAML
+pipeline: secret
+stages:
+  s: {from: hidden.in, to: hidden.totals, plugin: builtin:aggregate, config: {by: k, values: {n: count}}}
+YAML
+  reader=("$work/hidden.yaml" --bootstrap "$scram" --client-config "$(scram_config alice)")
+  fails "$millstream" run "${reader[@]}" > "$work/rights"
+  matches 'Read on topics that begin with __millstream\.' "$(cat "$work/rights")"
+  matches 'list these pipelines with --other-pipelines' "$(cat "$work/rights")"
+  matches 'Read on topic __millstream.secret.documents' "$(fails "$millstream" run "${reader[@]}" --other-pipelines secret)"
+  fails "$millstream" run "${reader[@]}" --other-pipelines "" > "$work/rights"
+  grant_named_rights
+  acl --add --operation Read --topic __millstream.secret.documents
+  start_run "${reader[@]}" --other-pipelines secret --admin 127.0.0.1:0
+  echo '{"k":0}' | "$millstream" produce -b "$plain" -t hidden.later
+  eventually has_count hidden.out 1
+  admin=$(admin_of 0)
+  acl --remove --force --operation Read --topic __millstream.secret.documents
+  start_run "$work/secret.yaml" --bootstrap "$plain"
+  echo '{"k":"1.10"}' | "$millstream" produce -b "$plain" -t hidden.in
+  eventually has_count hidden.totals 1
+  echo '{"k":1.1}' | "$millstream" produce -b "$plain" -t hidden.later
+  eventually has_logged 0 "Read on topic __millstream.secret.documents"
+  has_count hidden.out 1
+  acl --add --operation Read --topic __millstream.secret.documents
+  "$millstream" pipeline resume hidden --admin "$admin"
+  echo '{"k":"1.10"}' | "$millstream" produce -b "$plain" -t hidden.later
+  eventually has_count hidden.out 3
+  equal '{"k":"1.10","t":{"k":"1.10","n":1}} {"k":0,"t":null} {"k":1.1,"t":null}' \
+    "$(read_topic hidden.out | LC_ALL=C sort | paste -sd ' ')" "the lookups"
+}
+
 if ! is_secured; then
   set -- test_results_are_exact_if_one_of_two_workers_is_killed
 elif [ "${1:-}" = --gate ]; then

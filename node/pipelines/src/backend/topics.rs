@@ -14,6 +14,8 @@ pub struct Neighbours {
     pub pipelines: Arc<[PipelineSpec]>,
     /// The keys that their removed stages have left, by topic.
     pub former_keys: BTreeMap<String, KeyColumns>,
+    /// Set if a pipeline is missing here that the stages must know.
+    pub reason_to_stop: Option<String>,
 }
 
 /// The administration of topics. When a change returns, the snapshots of this node include it.

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::document_log::DocumentLog;
 use super::state::State;
-use super::{CLIENT_ID, TOPIC_PREFIX};
+use super::{CLIENT_ID, TOPIC_PREFIX, text_of};
 use crate::backend::Snapshot;
 use crate::client_ids::PRINCIPAL;
 use crate::stored::document::{PIPELINE, PipelineDocument};
@@ -26,6 +26,9 @@ const RETRY_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// By the names of the pipelines.
 pub(super) type StoredPipelines = BTreeMap<String, StoredPipeline>;
+
+/// By the names of the pipelines whose documents exist, why the client does not know them.
+pub(super) type Unread = BTreeMap<String, String>;
 
 #[derive(Clone)]
 pub(super) struct StoredPipeline {
@@ -53,19 +56,19 @@ pub fn pipelines_of_workers(
 ) -> BoxFuture<'_, Result<Vec<(PipelineSpec, Snapshot)>, TopicAdminError>> {
     Box::pin(async move {
         let admin = TopicAdmin(Arc::new(Cluster::new(Arc::clone(connector), CLIENT_ID, PRINCIPAL)));
-        let all = read_changed(connector, &admin, None, &StoredPipelines::new()).await?;
+        let (all, _) = read_changed(connector, &admin, None, &StoredPipelines::new()).await?;
         Ok(all.values().filter_map(|stored| Some((stored.spec.clone()?, stored.snapshot()))).collect())
     })
 }
 
 /// Returns the same pipelines, except for an `own` one. A `known` one is only read if it has new documents. It stays while its
-/// topic exists, also if that can't be read now.
+/// topic exists, also if that is offline now.
 pub(super) async fn read_changed(
     connector: &Arc<dyn Connector>,
     admin: &TopicAdmin,
     own: Option<&str>,
     known: &StoredPipelines,
-) -> Result<StoredPipelines, TopicAdminError> {
+) -> Result<(StoredPipelines, Unread), TopicAdminError> {
     let topics = Arc::new(admin.describe(None).await?.topics);
     let mut reads = Vec::new();
     for (topic, described) in topics.iter() {
@@ -82,13 +85,22 @@ pub(super) async fn read_changed(
             read(documents, (id, end), name).await.map(Some)
         });
         reads.push(async move {
-            let news = timeout(READ_TIME_MAX, news).await.ok().and_then(Result::ok).flatten();
-            Some((name.to_owned(), news.or_else(|| before.cloned())?))
+            let (news, why) = match timeout(READ_TIME_MAX, news).await {
+                Ok(Ok(news)) => (news, None),
+                Ok(Err(error)) if before.is_none() || !error.is_retriable() => (None, Some(text_of(error))),
+                Err(_) if before.is_none() => (None, Some("the cluster does not answer".to_owned())),
+                _ => (None, None),
+            };
+            (name, news.or_else(|| before.cloned()), why)
         });
     }
-    let mut all = StoredPipelines::from_iter(join_all(reads).await.into_iter().flatten());
+    let (mut all, mut unread) = (StoredPipelines::new(), Unread::new());
+    for (name, stored, why) in join_all(reads).await {
+        all.extend(stored.map(|stored| (name.to_owned(), stored)));
+        unread.extend(why.map(|why| (name.to_owned(), why)));
+    }
     all.values_mut().for_each(|stored| stored.state.topics = Arc::clone(&topics));
-    Ok(all)
+    Ok((all, unread))
 }
 
 async fn read(

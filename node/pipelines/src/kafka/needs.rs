@@ -12,7 +12,7 @@ use millstream_runtime::runner::POSITIONS_TOPIC;
 use millstream_runtime::stage::{Delivery, StoredName};
 use millstream_runtime::state::changelog_topic;
 
-use super::KafkaBackend;
+use super::{KafkaBackend, TOPIC_PREFIX};
 use crate::client_ids::TRANSACTIONAL_ID_PREFIX;
 use crate::dead_letters::replay_group;
 use crate::problems::error_at;
@@ -23,6 +23,11 @@ const WITHOUT_CREATE: &str = "Instead of granting Create, an administrator can c
   __millstream.*.workers: 1 partition, cleanup.policy=delete, retention.ms=3600000
   __by.* and __state.*: as many partitions as the stage's input; __state.* with cleanup.policy=compact
   __by.* and other topics that stages write: retention.ms=-1, if the data can have old timestamps";
+
+/// The remedy for a worker that should not see all pipelines.
+const WITHOUT_PREFIX: &str = "With edition 2, a worker must know the pipelines that share topics with its own. Instead of \
+granting Read on all topics that begin with __millstream., list these pipelines with --other-pipelines, or pass \
+--other-pipelines \"\" if there are none";
 
 /// Returns an error for each part of a file that the workers of `pipeline` can't run.
 pub(super) fn refusals(spec: &PipelineSpec, pipeline: &str) -> Vec<Problem> {
@@ -128,6 +133,9 @@ impl KafkaBackend {
         for shared in [&self.documents, &self.files, &self.messages] {
             rights.topic(exact(shared.topic()), &own);
         }
+        for topic in self.neighbourhood.needed_topics(spec) {
+            rights.topic(topic, &[Read]);
+        }
         for topic in &spec.topics {
             rights.topic(exact(&topic.name), &[Create]);
         }
@@ -155,11 +163,14 @@ impl KafkaBackend {
                 rights.transactional_id(ResourceName::Prefix(prefix));
             }
         }
-        check_rights(&self.connector, &rights).await.map_err(|error| match &error {
-            RightsError::Missing { rights: missing, .. } if missing.includes(Create) => {
-                format!("{error}\n{WITHOUT_CREATE}")
+        check_rights(&self.connector, &rights).await.map_err(|error| {
+            let mut lines = vec![error.to_string()];
+            if let RightsError::Missing { rights: missing, .. } = &error {
+                let lacks_prefix = missing.has_topic(ResourceName::Prefix(TOPIC_PREFIX.to_owned()));
+                lines.extend(missing.includes(Create).then(|| WITHOUT_CREATE.to_owned()));
+                lines.extend(lacks_prefix.then(|| WITHOUT_PREFIX.to_owned()));
             }
-            _ => error.to_string(),
+            lines.join("\n")
         })
     }
 }

@@ -2,22 +2,25 @@
 //!
 //! Only a pipeline's own workers write its documents. So a reader looks for new writers by itself, and the tasks of a new
 //! writer wait for that. Both store their document before they look, so one of them always sees the other.
+//!
+//! Kafka hides the topics that a user has no right to, and a hidden writer looks like a producer. So in edition 2 a worker must
+//! be able to read the documents of all pipelines, unless it is told which ones matter.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use millstream_client::Connector;
+use millstream_client::{Connector, Operation, ResourceName, Rights, RightsError, check_rights};
 use millstream_runtime::pipeline::{Groups, PipelineSpec, StageDefinition, outdated_stages};
 use millstream_runtime::stage::PortError;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::KafkaBackend;
-use super::applied::{StoredPipelines, read_changed};
+use super::applied::{StoredPipelines, Unread, read_changed};
+use super::{KafkaBackend, TOPIC_PREFIX};
 use crate::backend::{DocumentError, Documents as _, Neighbours};
 use crate::key_writers::document_with_writers;
 use crate::stored::document::PIPELINE;
@@ -28,13 +31,17 @@ use crate::stored::parts::{Flow, Part};
 const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
 /// The tasks that start within this time share one search.
 const SEARCH_AGE_MAX: Duration = Duration::from_secs(1);
-/// A reader that takes longer has crashed, or may not read the documents of the writer.
+/// A reader that takes longer has crashed, has stopped, or has edition 1 and may not read the documents of the writer.
 const READER_WAIT_MAX: Duration = SEARCH_INTERVAL.saturating_mul(3);
 /// The time for a reader's stages to stop after it has stored a new plan.
 const RESTART_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Neighbourhood {
+    /// The pipelines that share topics with this one, if the worker was told.
+    listed: Option<BTreeSet<String>>,
+    /// Since when the worker may lack one of these, and why.
+    problem: Mutex<Option<(Instant, String)>>,
     /// It is locked during a search.
     stored: tokio::sync::Mutex<StoredPipelines>,
     /// The plan has learned from these, as far as it can.
@@ -52,20 +59,76 @@ struct Readers {
     awaited: BTreeMap<String, Instant>,
 }
 
+impl Neighbourhood {
+    pub(super) fn new(listed: Option<BTreeSet<String>>) -> Self {
+        Self { listed, ..Self::default() }
+    }
+
+    /// Returns the topics of other pipelines that the workers of a file must be able to read.
+    pub(super) fn needed_topics(&self, spec: &PipelineSpec) -> Vec<ResourceName> {
+        match &self.listed {
+            Some(listed) => listed.iter().map(|name| ResourceName::Exact(documents_of(name))).collect(),
+            None if spec.edition > 1 => vec![ResourceName::Prefix(TOPIC_PREFIX.to_owned())],
+            None => Vec::new(),
+        }
+    }
+
+    /// Notes the problem of the last search. Returns it if it has lasted, as the election for a new topic does not.
+    fn note(&self, problem: Option<String>) -> Option<String> {
+        let mut noted = self.problem.lock();
+        let since = noted.as_ref().map_or_else(Instant::now, |(since, _)| *since);
+        *noted = problem.clone().map(|problem| (since, problem));
+        problem.filter(|_| since.elapsed() >= SEARCH_INTERVAL)
+    }
+}
+
+fn documents_of(pipeline: &str) -> String {
+    format!("{TOPIC_PREFIX}{pipeline}.documents")
+}
+
 impl KafkaBackend {
     /// Reads the other pipelines, and stores a new plan if they write its tables with keys that it lacks.
     pub(super) async fn follow_neighbours(&self) -> Result<StoredPipelines, String> {
         let mut stored = self.neighbourhood.stored.lock().await;
         let connector: Arc<dyn Connector> = Arc::new(self.connector.clone());
         let read = read_changed(&connector, &self.admin, Some(&self.pipeline), &stored).await;
-        *stored = read.map_err(|error| format!("can't read the pipelines of other workers: {error}"))?;
+        let unread;
+        (*stored, unread) =
+            read.map_err(|error| format!("can't read the pipelines of other workers: {error}"))?;
+        let reason_to_stop = self.neighbourhood.note(self.why_incomplete(&unread).await);
         let pipelines: Arc<[PipelineSpec]> = stored.values().filter_map(|other| other.spec.clone()).collect();
         if self.neighbourhood.has_tasks.load(Ordering::Relaxed) {
             self.learn_from(&pipelines).await?;
         }
         let former_keys = stored.values().flat_map(|other| History::former_keys(&other.snapshot())).collect();
-        *self.neighbourhood.known.lock() = Some(Arc::new(Neighbours { pipelines, former_keys }));
+        *self.neighbourhood.known.lock() =
+            Some(Arc::new(Neighbours { pipelines, former_keys, reason_to_stop }));
         Ok(stored.clone())
+    }
+
+    /// Says why a search may have missed a pipeline that this one must know.
+    async fn why_incomplete(&self, unread: &Unread) -> Option<String> {
+        let needed = self.neighbourhood.needed_topics(&find_spec(&self.snapshot(), &self.pipeline)?);
+        let is_needed = |name: &str| {
+            needed.iter().any(|topic| match topic {
+                ResourceName::Exact(topic) => *topic == documents_of(name),
+                ResourceName::Prefix(_) => true,
+            })
+        };
+        if let Some((name, why)) = unread.iter().find(|(name, _)| is_needed(name)) {
+            return Some(format!(
+                "the worker can't read topic {}, which says if pipeline {name} shares topics with this one ({why}): make \
+                 it readable, or list the pipelines that share topics with --other-pipelines",
+                documents_of(name)
+            ));
+        }
+        // If a right is revoked, its topics vanish without an error.
+        let mut rights = Rights::default();
+        for topic in needed {
+            rights.topic(topic, &[Operation::Read]);
+        }
+        let error = check_rights(&self.connector, &rights).await.err()?;
+        matches!(error, RightsError::Missing { .. }).then(|| error.to_string())
     }
 
     /// Does the same again and again, if a new writer could make the plan wrong.
@@ -95,7 +158,7 @@ impl KafkaBackend {
         Ok(())
     }
 
-    /// Waits until the readers of this pipeline know it. Fails if its own plan has changed.
+    /// Waits until the readers of this pipeline know it. Fails if its own plan has changed, or may lack a writer.
     pub fn until_known(&self) -> BoxFuture<'_, Result<(), PortError>> {
         Box::pin(async move {
             self.neighbourhood.has_tasks.store(true, Ordering::Relaxed);
@@ -109,6 +172,9 @@ impl KafkaBackend {
                 }
                 if self.snapshot().version(PIPELINE, &self.pipeline) != version {
                     return Err(PortError::Unavailable("the pipeline restarts with a new plan".to_owned()));
+                }
+                if let Some((_, message)) = self.neighbourhood.problem.lock().clone() {
+                    return Err(PortError::Unavailable(message));
                 }
                 if readers.awaited.values().all(|until| *until <= Instant::now()) {
                     return Ok(());
