@@ -744,27 +744,30 @@ def test_a_paused_reader_passes_the_rows_of_an_edit_that_was_rolled_back(node):
 
 
 @not_in_gate
-def test_a_join_stops_before_a_later_writer_hides_a_text_with_quotes(node):
-    stages = {
+def test_a_later_writer_hides_no_text_with_quotes(node):
+    stages = timed_readers() | {
         "foreign": readers_of("totals")["foreign_totals"],
-        "as_of": timed_readers()["as_of"],
         "keys": join("later", "totals", unmatched="a"),
     }
-    for reader, stage in stages.items():
-        name = f"hides_{reader}"
-        apply(node, name, {reader: stage}, {"@later": TABLE, "@totals": TABLE | {"partitions": 1}}, edition=2)
+    for reader, edition in (("foreign", 2), ("keys", 2), ("as_of", 1), ("as_of", 2)):
+        name, topics = f"hides_{reader}{edition}", {"@later": TABLE, "@totals": TABLE | {"partitions": 1}}
+        apply(node, name, {reader: stages[reader]}, topics, edition=edition)
         # A tombstone with the same bytes is no other key.
-        send(node, f"{name}.totals", [('"x"', {"k": '"x"'}), ('"x"', None), ('"x"', {"k": '"x"'})])
+        seeded = [('"x"', {"k": '"x"'}), ('"x"', None), ('"x"', {"k": '"x"'}), ('"y"', {"k": '"y"'}), ('"y"', None)]
+        send(node, f"{name}.totals", [*seeded, ('"z"', {"k": "z", "raw": '"z"'})])
         node.run("pipeline", "flush", name)
         writer = totals("k") | {"from": f"{name}.in", "to": f"{name}.totals"}
-        node.apply_beside({"pipeline": f"{name}_writer", "edition": 2, "stages": {"totals": writer}})
+        node.apply_beside({"pipeline": f"{name}_writer", "edition": edition, "stages": {"totals": writer}})
         send(node, f"{name}.in", [(0, {"k": "x", "total": 1})])
-        expect_stop(node, "would replace the row of a text with quotes")
-        if reader != "keys":
+        until_equal(lambda name=name: len(rows(node, f"{name}.totals")), 3, "the table")
+        if reader != "as_of":
+            expect_stop(node, "would replace the row of a text with quotes")
+        if reader == "foreign":
             node.run("pipeline", "rebuild", name)
-            send(node, f"{name}.later", enumerate({"n": n, "k": k} for n, k in enumerate(("x", '"x"'))))
+        if reader != "keys":
+            send(node, f"{name}.later", enumerate({"n": n, "k": k} for n, k in enumerate(("x", '"x"', '"y"', "z"))))
             node.run("pipeline", "flush", name)
-            equal({0: ["x"], 1: ['"x"']}, found_groups(node, f"{name}.{reader}"))
+            equal({0: ["x"], 1: ['"x"'], 2: None, 3: ["z"]}, found_groups(node, f"{name}.{reader}"))
         node.delete_beside(f"{name}_writer")
         node.run("pipeline", "delete", name)
 

@@ -71,11 +71,6 @@ pub fn is_text_with_quotes(key: &[u8], row: &[u8]) -> bool {
         && text_of_key(key, row).is_some_and(|text| text.as_bytes() == key)
 }
 
-/// Says why a join stops when another key would replace [such a row](is_text_with_quotes).
-pub const REPLACES_TEXT_WITH_QUOTES: &str = "its key would replace the row of a text with quotes, like x that of \"x\", which \
-     the join has stored as a producer's JSON: if a stage writes the table now, run `millstream pipeline rebuild` for this \
-     pipeline; otherwise join by that field, with `by`";
-
 /// True if a key is this text, or is JSON with it, like `"1.10"`, `["1.10"]` and `{"k":"1.10"}`.
 fn has_text(key: &[u8], text: &str) -> bool {
     let quoted = Value::from(text).to_string();
@@ -97,7 +92,7 @@ pub fn doubt_about(key: &[u8]) -> String {
     format!(
         "the key {} of the table may stand for a text or for another value, and its row does not show which: keep the \
          field of which that key is made in the rows. If the table's writer had another key before, run \
-         `millstream pipeline rebuild` for this pipeline",
+         `millstream pipeline rebuild` or `reset` for this pipeline",
         String::from_utf8_lossy(key)
     )
 }

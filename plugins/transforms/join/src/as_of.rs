@@ -10,12 +10,9 @@ use millstream_sdk::description::READING_HEADER;
 use millstream_sdk::prelude::*;
 use millstream_sdk::state::Bytes;
 use record_gate::{Held, Waiting, order_of};
-use serde::{Deserialize, Serialize};
-use table_rows::key_field::{REPLACES_TEXT_WITH_QUOTES, is_text_with_quotes};
+use table_rows::key_field::is_text_with_quotes;
 use table_rows::shuffle::{Change, Envelopes};
-use table_rows::{
-    MadeWith, STEP_BYTES, STEP_ROWS, WORK, changed, check_whole, ignores_quotes, plain_key, prefix_of,
-};
+use table_rows::{MadeWith, STEP_BYTES, STEP_ROWS, WORK, changed, check_whole, plain_key, prefix_of};
 
 use crate::IGNORED_RECORDS;
 use crate::config::Plan;
@@ -31,15 +28,6 @@ const DELETED: &str = "null";
 /// The time of a version as bytes that sort the latest one first, and its JSON.
 type Version = (Vec<u8>, Vec<u8>);
 
-/// The latest version of a producer's key like `"x"`, if one of its rows has had that key as a text.
-#[derive(Clone, Serialize, Deserialize)]
-struct Quoted {
-    key: String,
-    at: i64,
-    /// False if the version is a delete, or lacks the text.
-    is_text: bool,
-}
-
 pub(crate) struct AsOf {
     plan: Plan,
     made_with: MadeWith,
@@ -49,8 +37,6 @@ pub(crate) struct AsOf {
     versions: State<Bytes>,
     /// By a key like `1.1`, its other spellings that have versions, like `1.10` or `"1.1"`.
     spellings: State<BTreeSet<Vec<u8>>>,
-    /// By the key under which the versions are stored, like x.
-    quoted: State<Quoted>,
     /// By version and origin, the last place of the records that had a number. By version and `!`, the lane of those that
     /// have lost their origin, or nothing if they have several.
     places: State<Bytes>,
@@ -68,7 +54,6 @@ impl AsOf {
             envelopes: Envelopes::new()?,
             versions: State::open("versions")?,
             spellings: State::open("spellings")?,
-            quoted: State::open("quoted")?,
             places: State::open("places")?,
             answered: State::open("answered")?,
             timers: Timers::open()?,
@@ -107,20 +92,18 @@ impl AsOf {
 
     fn add_version(&mut self, record: &Record<'_>, key: &[u8], value: &str) -> Result<()> {
         let (written, at) = (Written::of(record), record.timestamp());
-        // In a stage's table, `"x"` is a text or the JSON of x. A tombstone does not show which, so both are stored by their bytes.
-        let json = written.json().filter(|_| record.header(READING_HEADER).is_some());
+        let json = match written.json() {
+            Some(json) if self.keeps_bytes(record, key, json, value)? => Some(json),
+            _ => None,
+        };
         let spelling = json.or(written.spelling());
-        let prefix = prefix_of(spelling.unwrap_or(key));
-        let version = version_key(&prefix, at);
+        let version = version_key(&prefix_of(spelling.unwrap_or(key)), at);
         if self.is_replaced(&version, record)?
             || (self.answered.get(prefix_of(key))? >= Some(at) && !self.plan.takes_late(at)?)
         {
             return Ok(());
         }
         self.check_tie(&version, record, value)?;
-        if ignores_quotes() && json.is_none() {
-            self.check_quotes(&prefix, written.json(), value, at)?;
-        }
         if let Some(bytes @ [b'"' | b'{', ..]) = json.or(written.text()) {
             self.end_version_of_producer(bytes, at)?;
         }
@@ -133,20 +116,27 @@ impl AsOf {
         self.versions.put(version, Bytes::from(&*written.stored(value)))
     }
 
-    /// Stops before another key hides the versions of a text with quotes. A later writer would keep the two apart.
-    fn check_quotes(&mut self, prefix: &[u8], json: Option<&[u8]>, value: &str, at: i64) -> Result<()> {
-        let is_text = json.is_some_and(|key| is_text_with_quotes(key, value.as_bytes()));
-        let key = String::from_utf8_lossy(json.unwrap_or_default());
-        match self.quoted.get(prefix)? {
-            Some(latest) if latest.key != key && (latest.is_text || at < latest.at) => {
-                Err(Error::stop(REPLACES_TEXT_WITH_QUOTES))
-            }
-            Some(latest) if at < latest.at => Ok(()),
-            latest if is_text || latest.as_ref().is_some_and(|latest| latest.key == key) => {
-                self.quoted.put(prefix, Quoted { key: key.into_owned(), at, is_text })
-            }
-            _ => Ok(()),
+    /// True if a `key` that was written as `json` is stored by those bytes, so that x can't hide the text `"x"`.
+    fn keeps_bytes(&self, record: &Record<'_>, key: &[u8], json: &[u8], value: &str) -> Result<bool> {
+        // In a stage's table, `"x"` is a text or the JSON of x, and a tombstone does not show which.
+        if record.header(READING_HEADER).is_some()
+            || self.spellings.get(prefix_of(key))?.is_some_and(|known| known.contains(json))
+        {
+            return Ok(true);
         }
+        if !is_text_with_quotes(json, value.as_bytes()) {
+            return Ok(false);
+        }
+        // A later version with these bytes, such as a delete, must still end this one.
+        let plain = prefix_of(&plain_key(json, true)?);
+        let later =
+            self.versions.range(version_key(&plain, i64::MAX), version_key(&plain, record.timestamp()))?;
+        for version in later {
+            if Written::split(&version?.1).0.json() == Some(json) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Ends the version that a key had before its table had a writer. That one is stored by its plain key.

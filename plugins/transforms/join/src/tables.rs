@@ -8,7 +8,7 @@ use millstream_sdk::prelude::*;
 use millstream_sdk::{Decimal, Expected, JsonFields};
 use serde::{Deserialize, Serialize};
 use table_rows::columns::{AS_JSON, AS_TEXT, COLUMNS_HEADER, IN_DOUBT, MAY_BE_JSON};
-use table_rows::key_field::{REPLACES_TEXT_WITH_QUOTES, doubt_about, is_text_with_quotes};
+use table_rows::key_field::{doubt_about, is_text_with_quotes};
 use table_rows::{
     MadeWith, STEP_BYTES, STEP_ROWS, Truncates, WORK, begin_work, check_same_partition, check_same_table,
     check_whole, continue_at_once, has_only_null, ignores_quotes, key_of_values, origin_of, plain_key,
@@ -26,6 +26,9 @@ const STORES: [&str; 2] = ["rows", "partners"];
 
 const ONE_KEY: &str = "two of its table's keys, like x and \"x\", are one key beside those of a producer: join by a foreign \
      key, or remove the quotes from the field";
+const REPLACES_TEXT_WITH_QUOTES: &str = "its key would replace the row of a text with quotes, like x that of \"x\", which the \
+     join has stored as a producer's JSON: if a stage writes the table now, run `millstream pipeline rebuild` for this \
+     pipeline; otherwise let a stage make the keys of that field, with `by`";
 
 pub(crate) struct Tables {
     plan: Plan,
