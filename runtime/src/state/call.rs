@@ -413,7 +413,7 @@ impl StateCall {
 /// The formats of the values that stores have had, with the names of the stores.
 pub type UsedFormats = BTreeSet<(String, u32)>;
 
-/// Part of each error of [`check_formats`].
+/// Part of each error of `check_formats`.
 pub const OTHER_FORMAT: &str = "has values of format";
 
 /// Returns an error if a version of the plugin can't read values of these formats.

@@ -3,7 +3,7 @@
 use millstream_record::RecordBody;
 use millstream_runtime::stage::TopicPartition;
 
-/// Has `TOPIC PARTITION OFFSET` of the rejected record, and then [`CORRECTED`] if somebody has edited the copy.
+/// Has `TOPIC PARTITION OFFSET` of the rejected record, and then `CORRECTED` if somebody has edited the copy.
 pub const COPY_HEADER: &str = "millstream.replay.of";
 const CORRECTED: &str = " corrected";
 
