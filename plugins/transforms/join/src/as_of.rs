@@ -119,12 +119,11 @@ impl AsOf {
     /// True if a `key` that was written as `json` is stored by those bytes, so that x can't hide the text `"x"`.
     fn keeps_bytes(&self, record: &Record<'_>, key: &[u8], json: &[u8], value: &str) -> Result<bool> {
         // In a stage's table, `"x"` is a text or the JSON of x, and a tombstone does not show which.
-        if record.header(READING_HEADER).is_some()
-            || self.spellings.get(prefix_of(key))?.is_some_and(|known| known.contains(json))
-        {
+        if record.header(READING_HEADER).is_some() {
             return Ok(true);
         }
-        if !is_text_with_quotes(json, value.as_bytes()) {
+        let is_known = self.spellings.get(prefix_of(key))?.is_some_and(|known| known.contains(json));
+        if !is_known && !is_text_with_quotes(json, value.as_bytes()) {
             return Ok(false);
         }
         // A later version with these bytes, such as a delete, must still end this one.
