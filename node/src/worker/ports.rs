@@ -103,6 +103,7 @@ impl StagePort for KafkaPort {
     fn poll(&self, max_wait: Duration) -> BoxFuture<'_, Result<Polled, PortError>> {
         Box::pin(async move {
             let polled = self.port.poll(max_wait).await?;
+            self.backend.require_neighbours()?;
             if !polled.fetched.is_empty() && !self.watched.is_empty() {
                 self.backend.update_partitions(&self.watched).await.map_err(PortError::Unavailable)?;
             }

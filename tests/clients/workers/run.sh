@@ -380,11 +380,11 @@ acl() {
     --allow-principal User:alice "$@" > /dev/null
 }
 
-has_logged() { grep -q "$2" "$work/$name.$1.log"; }
+has_in_status() { { "$millstream" status --admin "$(admin_of 0)" 2>&1 || :; } | grep "$1" > /dev/null; }
 
 test_a_worker_of_edition_2_runs_only_while_it_can_know_the_writers() {
   begin hidden hidden.in hidden.totals hidden.later hidden.out
-  local reader admin
+  local reader
   cat > "$work/hidden.yaml" << YAML
 pipeline: hidden
 edition: 2
@@ -399,6 +399,7 @@ YAML
   reader=("$work/hidden.yaml" --bootstrap "$scram" --client-config "$(scram_config alice)")
   fails "$millstream" run "${reader[@]}" > "$work/rights"
   matches 'Read on topics that begin with __millstream\.' "$(cat "$work/rights")"
+  matches 'DescribeConfigs on topic hidden.later' "$(cat "$work/rights")"
   matches 'list these pipelines with --other-pipelines' "$(cat "$work/rights")"
   matches 'Read on topic __millstream.secret.documents' "$(fails "$millstream" run "${reader[@]}" --other-pipelines secret)"
   fails "$millstream" run "${reader[@]}" --other-pipelines "" > "$work/rights"
@@ -407,16 +408,14 @@ YAML
   start_run "${reader[@]}" --other-pipelines secret --admin 127.0.0.1:0
   echo '{"k":0}' | "$millstream" produce -b "$plain" -t hidden.later
   eventually has_count hidden.out 1
-  admin=$(admin_of 0)
   acl --remove --force --operation Read --topic __millstream.secret.documents
   start_run "$work/secret.yaml" --bootstrap "$plain"
   echo '{"k":"1.10"}' | "$millstream" produce -b "$plain" -t hidden.in
   eventually has_count hidden.totals 1
   echo '{"k":1.1}' | "$millstream" produce -b "$plain" -t hidden.later
-  eventually has_logged 0 "Read on topic __millstream.secret.documents"
+  eventually has_in_status "Read on topic __millstream.secret.documents"
   has_count hidden.out 1
   acl --add --operation Read --topic __millstream.secret.documents
-  "$millstream" pipeline resume hidden --admin "$admin"
   echo '{"k":"1.10"}' | "$millstream" produce -b "$plain" -t hidden.later
   eventually has_count hidden.out 3
   equal '{"k":"1.10","t":{"k":"1.10","n":1}} {"k":0,"t":null} {"k":1.1,"t":null}' \

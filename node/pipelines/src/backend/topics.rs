@@ -14,8 +14,6 @@ pub struct Neighbours {
     pub pipelines: Arc<[PipelineSpec]>,
     /// The keys that their removed stages have left, by topic.
     pub former_keys: BTreeMap<String, KeyColumns>,
-    /// Set if a pipeline is missing here that the stages must know.
-    pub reason_to_stop: Option<String>,
 }
 
 /// The administration of topics. When a change returns, the snapshots of this node include it.
@@ -71,6 +69,11 @@ pub trait Topics: Send + Sync {
     /// Returns the pipelines that may read and write the topics of those of this node, and that its documents lack.
     fn neighbours(&self) -> Option<Arc<Neighbours>> {
         None
+    }
+
+    /// Waits until the workers of other pipelines know the stored version of this one. Brokers know it at once.
+    fn until_readers_know(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { Ok(()) })
     }
 
     /// Brings `upstream` up to date, if that is due.

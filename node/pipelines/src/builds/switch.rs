@@ -74,6 +74,8 @@ impl Driver {
         let mut writer = Writer::open(&self.node, &self.pipeline, "build").await?;
         self.require_ownership().await?;
         let changes = self.store_version(build, checked).await?;
+        // A reader that the new keys would mislead must stop before the first of them.
+        self.node.topics.until_readers_know().await.map_err(TransferError::Unavailable)?;
         self.create_stores(layout, &pipeline).await?;
         self.write_differences(&mut writer, &mut comparison).await?;
         self.resend_events(&mut writer, build).await?;

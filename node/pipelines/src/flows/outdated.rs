@@ -32,9 +32,6 @@ impl NodeFlows {
         let version = snapshot.newest_document(PIPELINE).max(snapshot.newest_document(HISTORY));
         let now = self.clock.monotonic();
         let neighbours = self.topics.neighbours();
-        if let Some(message) = neighbours.as_ref().and_then(|neighbours| neighbours.reason_to_stop.clone()) {
-            return Some(Outdated { message, stops: true });
-        }
         let has_news = known.neighbours.as_ref().map(Arc::as_ptr) != neighbours.as_ref().map(Arc::as_ptr);
         if known.version != version || has_news || now > known.since + AGE_MAX {
             let mut all = all.to_vec();

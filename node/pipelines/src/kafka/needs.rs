@@ -126,6 +126,31 @@ impl KafkaBackend {
         spec: &PipelineSpec,
         checked: Option<&Pipeline>,
     ) -> Result<(), String> {
+        let rights = self.needed_rights(spec, checked);
+        // Without this right, a compacted input looks like events. Release 0.4 did not ask for it.
+        let mut wanted = rights.clone();
+        for topic in spec.stages.iter().flat_map(inputs) {
+            wanted.topic(ResourceName::Exact(topic.clone()), &[Operation::DescribeConfigs]);
+        }
+        let needed = if spec.edition == 1 { &rights } else { &wanted };
+        let checked = match check_rights(&self.connector, needed).await {
+            Err(RightsError::Missing { .. }) if *needed != wanted => {
+                check_rights(&self.connector, &wanted).await
+            }
+            checked => checked,
+        };
+        checked.map_err(|error| {
+            let mut lines = vec![error.to_string()];
+            if let RightsError::Missing { rights: missing, .. } = &error {
+                let lacks_prefix = missing.has_topic(ResourceName::Prefix(TOPIC_PREFIX.to_owned()));
+                lines.extend(missing.includes(Operation::Create).then(|| WITHOUT_CREATE.to_owned()));
+                lines.extend(lacks_prefix.then(|| WITHOUT_PREFIX.to_owned()));
+            }
+            lines.join("\n")
+        })
+    }
+
+    fn needed_rights(&self, spec: &PipelineSpec, checked: Option<&Pipeline>) -> Rights {
         use Operation::{Create, DescribeConfigs, Read, Write};
         let exact = |name: &str| ResourceName::Exact(name.to_owned());
         let mut rights = Rights::default();
@@ -163,14 +188,6 @@ impl KafkaBackend {
                 rights.transactional_id(ResourceName::Prefix(prefix));
             }
         }
-        check_rights(&self.connector, &rights).await.map_err(|error| {
-            let mut lines = vec![error.to_string()];
-            if let RightsError::Missing { rights: missing, .. } = &error {
-                let lacks_prefix = missing.has_topic(ResourceName::Prefix(TOPIC_PREFIX.to_owned()));
-                lines.extend(missing.includes(Create).then(|| WITHOUT_CREATE.to_owned()));
-                lines.extend(lacks_prefix.then(|| WITHOUT_PREFIX.to_owned()));
-            }
-            lines.join("\n")
-        })
+        rights
     }
 }

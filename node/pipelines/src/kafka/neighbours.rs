@@ -40,8 +40,8 @@ const RESTART_TIME: Duration = Duration::from_secs(2);
 pub(super) struct Neighbourhood {
     /// The pipelines that share topics with this one, if the worker was told.
     listed: Option<BTreeSet<String>>,
-    /// Since when the worker may lack one of these, and why.
-    problem: Mutex<Option<(Instant, String)>>,
+    /// Why the last search may have missed one of these. The stages wait meanwhile.
+    problem: Mutex<Option<String>>,
     /// It is locked during a search.
     stored: tokio::sync::Mutex<StoredPipelines>,
     /// The plan has learned from these, as far as it can.
@@ -72,14 +72,6 @@ impl Neighbourhood {
             None => Vec::new(),
         }
     }
-
-    /// Notes the problem of the last search. Returns it if it has lasted, as the election for a new topic does not.
-    fn note(&self, problem: Option<String>) -> Option<String> {
-        let mut noted = self.problem.lock();
-        let since = noted.as_ref().map_or_else(Instant::now, |(since, _)| *since);
-        *noted = problem.clone().map(|problem| (since, problem));
-        problem.filter(|_| since.elapsed() >= SEARCH_INTERVAL)
-    }
 }
 
 fn documents_of(pipeline: &str) -> String {
@@ -95,14 +87,14 @@ impl KafkaBackend {
         let unread;
         (*stored, unread) =
             read.map_err(|error| format!("can't read the pipelines of other workers: {error}"))?;
-        let reason_to_stop = self.neighbourhood.note(self.why_incomplete(&unread).await);
+        let problem = self.why_incomplete(&unread).await;
         let pipelines: Arc<[PipelineSpec]> = stored.values().filter_map(|other| other.spec.clone()).collect();
         if self.neighbourhood.has_tasks.load(Ordering::Relaxed) {
             self.learn_from(&pipelines).await?;
         }
         let former_keys = stored.values().flat_map(|other| History::former_keys(&other.snapshot())).collect();
-        *self.neighbourhood.known.lock() =
-            Some(Arc::new(Neighbours { pipelines, former_keys, reason_to_stop }));
+        *self.neighbourhood.known.lock() = Some(Arc::new(Neighbours { pipelines, former_keys }));
+        *self.neighbourhood.problem.lock() = problem;
         Ok(stored.clone())
     }
 
@@ -158,6 +150,11 @@ impl KafkaBackend {
         Ok(())
     }
 
+    /// Fails while the worker can't read a pipeline that it must know.
+    pub fn require_neighbours(&self) -> Result<(), PortError> {
+        self.neighbourhood.problem.lock().clone().map(PortError::Unavailable).map_or(Ok(()), Err)
+    }
+
     /// Waits until the readers of this pipeline know it. Fails if its own plan has changed, or may lack a writer.
     pub fn until_known(&self) -> BoxFuture<'_, Result<(), PortError>> {
         Box::pin(async move {
@@ -173,9 +170,7 @@ impl KafkaBackend {
                 if self.snapshot().version(PIPELINE, &self.pipeline) != version {
                     return Err(PortError::Unavailable("the pipeline restarts with a new plan".to_owned()));
                 }
-                if let Some((_, message)) = self.neighbourhood.problem.lock().clone() {
-                    return Err(PortError::Unavailable(message));
-                }
+                self.require_neighbours()?;
                 if readers.awaited.values().all(|until| *until <= Instant::now()) {
                     return Ok(());
                 }

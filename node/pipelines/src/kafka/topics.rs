@@ -221,6 +221,10 @@ impl Topics for KafkaBackend {
         self.neighbourhood.known.lock().clone()
     }
 
+    fn until_readers_know(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move { self.until_known().await.map_err(|error| error.to_string()) })
+    }
+
     fn find_upstream(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move { self.update_upstream().await })
     }
