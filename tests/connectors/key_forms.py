@@ -729,7 +729,7 @@ def test_a_paused_reader_passes_the_rows_of_an_edit_that_was_rolled_back(node):
     readers = readers_of("totals")
     apply(node, "edited", readers, topics | {"@later": TABLE}, edition=2)
     groups, codes = ["a", "1.10"], ["2.50", '"x"']
-    send(node, "edited.in", enumerate({"k": k, "code": code, "total": 1} for k, code in zip(groups, codes, strict=True)))
+    send(node, "edited.in", [(n, {"k": groups[n], "code": codes[n], "total": 1}) for n in (0, 1)])
     write_by("k", groups)
     node.run("pipeline", "pause", "edited")
     write_by("code", codes)

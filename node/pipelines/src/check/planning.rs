@@ -72,6 +72,7 @@ impl Checker {
         written.legacy_parts =
             legacy_parts(spec, snapshot, self.node.peers.cluster_level().current, *building);
         written.former_keys = History::former_keys(snapshot);
+        written.former_orders = History::former_orders(snapshot);
         if let Some(neighbours) = self.node.topics.neighbours() {
             written.neighbours = Some(neighbours.pipelines.clone());
             written.former_keys.extend(neighbours.former_keys.clone());

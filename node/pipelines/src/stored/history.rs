@@ -51,6 +51,9 @@ pub(crate) struct History {
     /// By the id of a topic, the key of one column that a removed part has written there.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     keys: BTreeMap<String, KeyColumns>,
+    /// By the id of a topic, the columns of the composite keys that earlier versions have written there.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    orders: BTreeMap<String, BTreeSet<Vec<String>>>,
 }
 
 impl History {
@@ -69,6 +72,7 @@ impl History {
                 of_old_builds,
                 cleared,
                 keys,
+                orders,
             } = serde_json::from_slice(document.bytes).unwrap_or_default();
             all.parts.extend(parts);
             all.rewritten.extend(rewritten);
@@ -79,6 +83,9 @@ impl History {
             all.of_other_groups.extend(of_other_groups);
             all.of_old_builds.extend(of_old_builds);
             all.keys.extend(keys);
+            for (id, orders) in orders {
+                all.orders.entry(id).or_default().extend(orders);
+            }
             cleared.into_iter().for_each(|(id, ends)| all.note_cleared(&id, ends));
         }
         all
@@ -86,12 +93,12 @@ impl History {
 
     /// Returns the keys that removed parts have left, by the names of their topics.
     pub(crate) fn former_keys(snapshot: &Snapshot) -> BTreeMap<String, KeyColumns> {
-        let mut keys = Self::of_all(snapshot).keys;
-        let topics = snapshot.topics();
-        topics
-            .iter()
-            .filter_map(|topic| Some((topic.name.to_string(), keys.remove(&topic.id.to_string())?)))
-            .collect()
+        by_name(snapshot, Self::of_all(snapshot).keys)
+    }
+
+    /// Returns the columns of the composite keys that topics have had, by their names.
+    pub(crate) fn former_orders(snapshot: &Snapshot) -> BTreeMap<String, BTreeSet<Vec<String>>> {
+        by_name(snapshot, Self::of_all(snapshot).orders)
     }
 
     /// Returns the offset behind the rows that a rebuild has deleted, or 0.
@@ -105,6 +112,14 @@ impl History {
             *noted = end.max(*noted);
         }
     }
+}
+
+fn by_name<T>(snapshot: &Snapshot, mut by_id: BTreeMap<String, T>) -> BTreeMap<String, T> {
+    let topics = snapshot.topics();
+    topics
+        .iter()
+        .filter_map(|topic| Some((topic.name.to_string(), by_id.remove(&topic.id.to_string())?)))
+        .collect()
 }
 
 /// Returns the id of a stage's changelog. A reset that deletes the state gives it another one.
@@ -130,12 +145,17 @@ pub(crate) async fn remember_parts(
     for part in &mut ended {
         part.ending = Some(Ending::of(part, &snapshot, now_ms));
     }
-    let mut keys = written_keys(before, &applied_specs(&snapshot));
-    keys.retain(|topic, _| ended.iter().any(|part| part.to.contains(topic)));
+    let all = applied_specs(&snapshot);
+    let next_keys = after.map(|after| written_keys(after, &all)).unwrap_or_default();
     let add = |history: &mut History| {
-        history.keys.extend(
-            keys.into_iter().filter_map(|(topic, key)| Some((snapshot.topic(&topic)?.id.to_string(), key))),
-        );
+        for (topic, key) in written_keys(before, &all) {
+            let Some(id) = snapshot.topic(&topic).map(|topic| topic.id.to_string()) else { continue };
+            if let Some(order) = key.order().filter(|_| next_keys.get(&topic) != Some(&key)) {
+                history.orders.entry(id).or_default().insert(order.to_vec());
+            } else if key.is_single() && ended.iter().any(|part| part.to.contains(&topic)) {
+                history.keys.insert(id, key);
+            }
+        }
         history.parts.retain(|part| !ended.iter().any(|other| is_same(part, other)));
         history.parts.splice(..0, ended);
     };
@@ -169,6 +189,7 @@ pub(crate) async fn change_history(
     history.placed_by.retain(|id, _| exists.contains(id));
     history.cleared.retain(|id, _| exists.contains(id));
     history.keys.retain(|id, _| exists.contains(id));
+    history.orders.retain(|id, _| exists.contains(id));
     let bytes = loop {
         let bytes = serde_json::to_vec(&history).expect("names are JSON");
         if bytes.len() <= HISTORY_BYTES_MAX || history.parts.pop().is_none() {

@@ -1,6 +1,7 @@
 //! Pairs the columns of a foreign key with those of the key that it refers to.
 //!
-//! The shuffle names the latter in a header. Under the legacy rules it does not, and columns are paired by position.
+//! The shuffle names the latter in a header. Under the legacy rules, and for a row from before an edit of its key, it does
+//! not, and columns are paired by position.
 
 use millstream_sdk::description::FIELD_HEADER;
 use millstream_sdk::prelude::*;

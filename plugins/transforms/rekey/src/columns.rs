@@ -32,6 +32,9 @@ struct Key {
     /// True if no value is an array or an object.
     #[serde(default)]
     has_scalars: bool,
+    /// True if the keys of a user's plugin may have another form.
+    #[serde(default)]
+    is_presumed: bool,
 }
 
 #[derive(Clone, Copy, Deserialize, PartialEq, Eq)]
@@ -105,6 +108,24 @@ impl Columns {
             KeyField::Unknown => Ok(None),
             _ => Ok(Some(true)),
         }
+    }
+
+    /// True if a key has another number of columns than the writer of its topic makes, as one from before an edit has. A reader
+    /// meets such a row long before its tombstone, so it must not stop the join.
+    pub(crate) fn is_of_other_columns(&self, record: &Record<'_>, key: &[u8]) -> Result<bool> {
+        let Some(known) = self.topics.get(record.topic()).filter(|known| !known.is_presumed) else {
+            return Ok(false);
+        };
+        Ok(match known.form {
+            Form::Listed | Form::Beginning => false,
+            // Totals name the fields of a key only if there are several.
+            _ if known.names.len() == 1 => {
+                let is_totals = known.has_scalars && key.starts_with(b"[");
+                (is_totals && record.header(KEY_FIELDS_HEADER).is_some())
+                    || (known.form == Form::Object && names_in_key(key)?.len() > 1)
+            }
+            _ => values_of(&plain_key(key, false)?).map_or(1, |values| values.len()) != known.names.len(),
+        })
     }
 
     /// True if the keys that are compared have one column.

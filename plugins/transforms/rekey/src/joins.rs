@@ -56,6 +56,7 @@ pub(crate) fn event<'o, 'r>(
             let arranged = match columns.arrange(record, &plain) {
                 // The join has no version with such a key to end.
                 Err(_) if record.value().is_none() => None,
+                Err(_) if is_own && columns.is_of_other_columns(record, key)? => None,
                 arranged => arranged?,
             };
             keeps_order = arranged.is_none() || columns.writes_objects();
@@ -138,7 +139,8 @@ pub(crate) fn row<'o, 'r>(
         }
         output = output.header(READING_HEADER, if is_text { AS_TEXT } else { AS_JSON });
     }
-    if columns.has_foreign_key() {
+    // Without the names of its columns, the join does not check a key.
+    if columns.has_foreign_key() && !(is_everywhere && columns.is_of_other_columns(record, key)?) {
         let names = if is_everywhere && !is_text { columns.names_of(record, key)? } else { Vec::new() };
         output = output.header(COLUMNS_HEADER, serde_json::to_vec(&names)?);
         if let Some(name) = columns.key_field_of_other(record) {
@@ -170,6 +172,7 @@ pub(crate) fn row<'o, 'r>(
     let arranged = match columns.arrange(record, &plain) {
         // The join has no row with such a key.
         Err(_) if !exists => None,
+        Err(_) if columns.is_of_other_columns(record, key)? => None,
         arranged => arranged?,
     };
     let output = shuffle::output(record, Some(arranged.as_deref().unwrap_or(key)), exists, output);

@@ -23,7 +23,7 @@ mod stdio;
 mod time;
 mod topics;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -107,6 +107,8 @@ pub struct PipelineSpec {
     pub legacy_parts: Vec<String>,
     /// Set likewise to the keys that deleted stages have left in topics.
     pub former_keys: BTreeMap<String, super::plan::KeyColumns>,
+    /// Set likewise to the columns of the composite keys that topics have had.
+    pub former_orders: BTreeMap<String, BTreeSet<Vec<String>>>,
     /// Set likewise on workers, to the pipelines of other workers.
     pub neighbours: Option<Arc<[Self]>>,
     pub functions: Vec<FunctionSpec>,
@@ -141,6 +143,7 @@ impl PipelineSpec {
             amendable_queries: Vec::new(),
             legacy_parts: Vec::new(),
             former_keys: BTreeMap::new(),
+            former_orders: BTreeMap::new(),
             neighbours: None,
             functions: Vec::new(),
             schemas: Vec::new(),

@@ -32,6 +32,9 @@ pub struct KeyColumns {
     /// True for the groups of totals, which are neither arrays nor objects.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_scalars: bool,
+    /// True if only the description of a user's plugin says that its keys have this form.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_presumed: bool,
 }
 
 /// If two inputs differ, the results have the form that comes first.
@@ -114,6 +117,7 @@ pub(super) fn lookup_keys(
     spec: &PipelineSpec,
     facts: &Facts,
     others: &[PipelineSpec],
+    problems: &mut Problems,
 ) -> BTreeMap<String, KeyNames> {
     let applied = others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
     let foreign: Vec<_> = others.iter().filter(|other| other.name != spec.name).collect();
@@ -135,6 +139,20 @@ pub(super) fn lookup_keys(
             None => (names(of_table.clone()), of_table.as_ref().and_then(KeyColumns::writer)),
         };
         let record = pipelines.key_behind(&Writer { part: part.clone(), spec, facts }, at, 0);
+        // Only of this plugin is it known which key it looks up.
+        let (name, config) = builtin_of(&part.plugins[at], &spec.plugins);
+        if let (Some(record), Some(table)) = (&record, &of_table)
+            && (name == "enrich" && config["by"].is_null())
+            && record.width().zip(table.width()).is_some_and(|(own, other)| own != other)
+        {
+            let message = format!(
+                "stage {:?} looks rows up by the key ({}), which does not match the key ({}) of {topic}",
+                part.name,
+                record.names.join(", "),
+                table.names.join(", ")
+            );
+            problems.error(part.place, message, Some("give both keys the same columns".to_owned()));
+        }
         // No array found an object in release 0.4, so only the order against another array can be meant.
         let record = match record {
             Some(record) if table.is_empty() => record.names_for_objects(of_table),
@@ -147,16 +165,50 @@ pub(super) fn lookup_keys(
     spec.stages.iter().filter(|part| !facts.rules_of(&part.name).is_legacy()).filter_map(of_part).collect()
 }
 
-/// Returns the keys of one column that an applied pipeline writes, by topic. A later plan gets them as its
-/// [`former_keys`](PipelineSpec::former_keys).
+/// In edition 2, refuses to give the columns of a topic's key another order. Readers would take the old key `[1,2]` for the
+/// new one, which belongs to another group.
+pub(super) fn check_moved_columns(
+    spec: &PipelineSpec,
+    facts: &Facts,
+    others: &[PipelineSpec],
+    problems: &mut Problems,
+) {
+    if spec.edition == 1 {
+        return;
+    }
+    let applied = others.iter().find(|other| other.name == spec.name);
+    let before = applied.map(|applied| written_keys(applied, others)).unwrap_or_default();
+    let foreign: Vec<_> = others.iter().filter(|other| other.name != spec.name).collect();
+    let pipelines = Pipelines { own: (spec, facts), foreign: &foreign };
+    for (topic, place) in spec.stages.iter().flat_map(|part| &part.to) {
+        let (key, before) = (pipelines.key_of(topic, 0), before.get(topic).and_then(KeyColumns::order));
+        let Some(now) = key.as_ref().and_then(KeyColumns::order).filter(|now| Some(*now) != before) else {
+            continue;
+        };
+        let is_moved = |old: &&[String]| {
+            *old != now && old.len() == now.len() && old.iter().all(|name| now.contains(name))
+        };
+        let former = spec.former_orders.get(topic).into_iter().flatten().map(Vec::as_slice);
+        if let Some(old) = before.into_iter().chain(former).find(is_moved) {
+            let (old, now) = (old.join(", "), now.join(", "));
+            let message = format!(
+                "topic {topic} has had the key ({old}), so its readers would mistake the old keys for those of ({now})"
+            );
+            let remedy = format!("keep the order ({old}), or write to another topic");
+            problems.error(*place, message, Some(remedy));
+        }
+    }
+}
+
+/// Returns the keys that an applied pipeline writes, by topic. A later plan gets them as its
+/// [`former_keys`](PipelineSpec::former_keys) and [`former_orders`](PipelineSpec::former_orders).
 pub fn written_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> BTreeMap<String, KeyColumns> {
     let Some(plan) = &spec.plan else { return BTreeMap::new() };
     let (unsplit, foreign) =
         (spec.unsplit(), Vec::from_iter(all.iter().filter(|other| other.name != spec.name)));
     let pipelines = Pipelines { own: (&unsplit, &plan.facts), foreign: &foreign };
     let outputs = unsplit.stages.iter().flat_map(|part| &part.to);
-    let keys = outputs.filter_map(|(topic, _)| Some((topic.clone(), pipelines.key_of(topic, 0)?)));
-    keys.filter(|(_, key)| key.is_single()).collect()
+    outputs.filter_map(|(topic, _)| Some((topic.clone(), pipelines.key_of(topic, 0)?))).collect()
 }
 
 impl Plan {
@@ -213,6 +265,7 @@ impl JoinKey {
         let known = Vec::from_iter(known);
         let common =
             known.iter().map(|(_, key)| key).min_by_key(|key| (key.is_one_field(), key.form))?.clone();
+        let common = KeyColumns { is_presumed: known.iter().any(|(_, key)| key.is_presumed), ..common };
         Some(Self {
             common: Some(common),
             knows_all: known.len() == join.from.len(),
@@ -250,14 +303,23 @@ impl JoinKey {
             // With any key, the shuffle reads the names of an object itself.
             let is_arranged = planned.is_some() && own.form == Form::Object;
             let is_listed = ignores_names && [own.form, expected.form].contains(&Form::Listed);
-            !own.can_match(expected) || !(is_arranged || is_listed || own.has_bytes_of(expected))
+            // The shuffle would take the keys with a further value for those of an earlier version.
+            let has_grown = own.form == Form::Beginning
+                && planned.and_then(|key| key.topics.get(topic)).is_some_and(|old| old.form != own.form);
+            has_grown || !own.can_match(expected) || !(is_arranged || is_listed || own.has_bytes_of(expected))
         })
     }
 }
 
 impl KeyColumns {
     fn new(names: Vec<String>, form: Form) -> Option<Self> {
-        (!names.is_empty()).then_some(Self { names, form, lacks_quotes: false, has_scalars: false })
+        (!names.is_empty()).then_some(Self {
+            names,
+            form,
+            lacks_quotes: false,
+            has_scalars: false,
+            is_presumed: false,
+        })
     }
 
     fn writer(&self) -> Option<KeyWriter> {
@@ -291,7 +353,18 @@ impl KeyColumns {
         table.filter(|table| table.form == Form::Object && lacks_namesakes(table)).unwrap_or(self).names
     }
 
-    fn is_single(&self) -> bool {
+    /// Returns the columns of a composite key whose bytes don't name them.
+    pub fn order(&self) -> Option<&[String]> {
+        (self.names.len() > 1 && self.form != Form::Object).then_some(&self.names)
+    }
+
+    /// Returns the number of values in each key, if that is certain. The only field of a stage's `by` may hold a whole key.
+    fn width(&self) -> Option<usize> {
+        let is_certain = self.names.len() > 1 || self.has_scalars || self.form == Form::Object;
+        (is_certain && !self.is_presumed && self.form != Form::Beginning).then_some(self.names.len())
+    }
+
+    pub fn is_single(&self) -> bool {
         self.names.len() == 1 && self.form != Form::Beginning
     }
 
@@ -430,7 +503,7 @@ impl<'a> Pipelines<'a> {
                 // A plugin that needs only some fields sums its rows up. Another may keep several of them in a group.
                 let form = if plugin.fields.is_some() { Form::Array } else { Form::Beginning };
                 let key = KeyColumns::new(fields.iter().map(path).collect(), form)?;
-                Some(KeyColumns { has_scalars: true, ..key })
+                Some(KeyColumns { has_scalars: true, is_presumed: name.is_empty(), ..key })
             }
             Groups::Tables { everywhere: None } => {
                 Some(JoinKey::of(part, spec, facts, of_input)?.common?.shuffled_in(spec))

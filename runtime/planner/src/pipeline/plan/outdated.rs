@@ -71,7 +71,7 @@ pub fn outdated_stages(mut all: Vec<PipelineSpec>, config_of: TopicConfig<'_>) -
     for spec in &all {
         for join in joins_with_other_keys(spec, &spec.with_neighbours(&all)) {
             let message = "the key of one of its inputs has other columns now, or another writer, so it could pair the wrong rows: apply \
-                           its file again";
+                           its file again, on workers with --replace";
             let outdated = Outdated { message: message.to_owned(), stops: true };
             found.entry(spec.name.clone()).or_default().insert(join, outdated);
         }
