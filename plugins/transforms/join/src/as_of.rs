@@ -122,7 +122,10 @@ impl AsOf {
         if record.header(READING_HEADER).is_some() {
             return Ok(true);
         }
-        let is_known = self.spellings.get(prefix_of(key))?.is_some_and(|known| known.contains(json));
+        let has_bytes = |stored: &Bytes| Written::split(stored).0.json() == Some(json);
+        // These bytes may also be the plain form of another key, which has more quotes.
+        let is_known = self.spellings.get(prefix_of(key))?.is_some_and(|known| known.contains(json))
+            && self.version_at(&prefix_of(json), i64::MAX)?.is_some_and(|(_, latest)| has_bytes(&latest));
         if !is_known && !is_text_with_quotes(json, value.as_bytes()) {
             return Ok(false);
         }
@@ -131,7 +134,7 @@ impl AsOf {
         let later =
             self.versions.range(version_key(&plain, i64::MAX), version_key(&plain, record.timestamp()))?;
         for version in later {
-            if Written::split(&version?.1).0.json() == Some(json) {
+            if has_bytes(&version?.1) {
                 return Ok(false);
             }
         }
