@@ -32,6 +32,9 @@ def kill_under_load(node: Node, server: Postgres, victim: Node | Postgres) -> No
         try:
             eventually(lambda: int(server.sql(newest)) >= goal or not stages(node), "changes reach the copy")
             victim.kill()
+        except AssertionError:
+            print(f"pgbench: exit code {load.poll()}", node.run("status"), node.log()[-5000:], sep="\n")
+            raise
         finally:
             load.kill()
     victim.start()
