@@ -22,6 +22,7 @@ mod sql;
 mod stdio;
 mod time;
 mod topics;
+mod writing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -52,6 +53,7 @@ pub use self::schemas::{ReferenceSpec, SchemaFormat, SchemaSpec};
 pub use self::signatures::FunctionSpec;
 pub use self::sql::SqlStage;
 pub use self::stdio::{StdioConfig, StdioPart};
+use self::writing::{compression, delivery};
 use super::fields::{Fields, string, strings};
 use super::invisible;
 use super::node::{self, Node, Value};
@@ -576,27 +578,4 @@ fn on_error(node: &Node, what: &str, problems: &mut Problems) -> Option<OnErrorS
             None
         }
     }
-}
-
-fn compression(fields: &mut Fields<'_>, what: &str, problems: &mut Problems) -> Compression {
-    let Some((name, place)) = fields.string("compression", problems) else { return Compression::None };
-    name.parse().unwrap_or_else(|_| {
-        let names = Compression::ALL.map(Compression::name).join(", ");
-        problems.error(
-            place,
-            format!("{what} has the unknown compression {name:?}"),
-            Some(format!("known: {names}")),
-        );
-        Compression::None
-    })
-}
-
-fn delivery(fields: &mut Fields<'_>, what: &str, problems: &mut Problems) -> Delivery {
-    let Some((name, place)) = fields.string("delivery", problems) else { return Delivery::default() };
-    Delivery::ALL.into_iter().find(|delivery| delivery.name() == name).unwrap_or_else(|| {
-        let names = Delivery::ALL.map(Delivery::name).join(", ");
-        let message = format!("{what} has the unknown delivery {name:?}");
-        problems.error(place, message, Some(format!("known: {names}")));
-        Delivery::default()
-    })
 }

@@ -18,8 +18,6 @@ struct PresentKeys<'a> {
     plan: &'a Plan,
     joins: BTreeMap<String, JoinKey>,
     lookups: BTreeMap<String, KeyNames>,
-    /// The lookups that a new plan would refuse.
-    refused: Vec<String>,
 }
 
 impl PipelineSpec {
@@ -35,18 +33,14 @@ impl<'a> PresentKeys<'a> {
         let plan = spec.plan.as_ref().filter(|_| spec.compares_keys())?;
         let unsplit = spec.unsplit();
         let joins = join_keys(&unsplit, &plan.facts, all, &mut Problems::new(""));
-        let mut problems = Problems::new("");
-        let lookups = lookup_keys(&unsplit, &plan.facts, all, &mut problems);
-        let refused =
-            unsplit.stages.iter().filter(|part| problems.list.iter().any(|of| of.place == part.place));
-        Some(Self { plan, joins, lookups, refused: refused.map(|part| part.name.clone()).collect() })
+        Some(Self { plan, joins, lookups: lookup_keys(&unsplit, &plan.facts, all) })
     }
 }
 
 /// Returns the plan of an applied pipeline with the fields of which `all` pipelines make the keys of its tables. Returns
 /// `None` if it has them already.
 pub fn with_key_writers(spec: &PipelineSpec, all: &[PipelineSpec]) -> Option<Plan> {
-    let PresentKeys { plan, joins, lookups, .. } = PresentKeys::of(spec, all)?;
+    let PresentKeys { plan, joins, lookups } = PresentKeys::of(spec, all)?;
     let mut learned = plan.clone();
     for (join, now) in joins {
         let planned = plan.join_key(&join);
@@ -62,7 +56,7 @@ pub fn with_key_writers(spec: &PipelineSpec, all: &[PipelineSpec]) -> Option<Pla
 
 /// Returns the joins and lookups that were planned before another pipeline has given an input the key that it has now.
 pub(super) fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> Vec<String> {
-    let Some(PresentKeys { plan, mut joins, mut lookups, refused }) = PresentKeys::of(spec, all) else {
+    let Some(PresentKeys { plan, mut joins, mut lookups }) = PresentKeys::of(spec, all) else {
         return Vec::new();
     };
     // A reader learns a new field before its writer has it. Another field is no evidence, so only a missing one stops it.
@@ -76,5 +70,5 @@ pub(super) fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -
         let planned = plan.facts.lookup_keys.get(part).cloned().unwrap_or_default();
         (is_known && places(now) != places(&planned)) || (now.writer.is_some() && planned.writer.is_none())
     });
-    joins.into_keys().chain(lookups.into_keys()).chain(refused).collect()
+    joins.into_keys().chain(lookups.into_keys()).collect()
 }
