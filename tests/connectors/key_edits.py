@@ -1,11 +1,10 @@
-"""A writer changes the columns of its key while joins and lookups read its table. Plain Python computes the results."""
+"""A writer changes the columns of its key while joins read its table. Plain Python computes the results."""
 
 from collections import Counter
 
-from changing_rows import builtin
 from checks import chosen_platforms, equal, not_in_gate, run_tests, until_equal
 from key_columns import SALES, TABLE, rows, send, sums, totals
-from key_forms import EVENTS, apply, by_time, expect_stop, join, pipeline, results
+from key_forms import EVENTS, apply, by_time, join, pipeline
 from node import Node
 from platforms import Cluster, Workers
 
@@ -34,11 +33,6 @@ def write_by(node, name, by, edition):
     until_equal(found, sorted(expected.items(), key=str), f"the totals by {by}")
 
 
-def lookup(by):
-    return builtin("enrich", table="t") | {"from": "@later", "by": by, "tables": {"t": "@totals"}}
-
-
-@not_in_gate
 def test_edition_2_refuses_another_order_of_the_columns(node):
     def refusal(by, edition=2):
         file = pipeline("moved", {"totals": totals(by)}, {"@totals": TABLE}, edition=edition)
@@ -93,21 +87,15 @@ def test_a_foreign_key_passes_the_rows_that_had_more_columns(node):
 
 
 @not_in_gate
-def test_a_lookup_stops_before_it_gets_rows_with_other_columns(node):
-    for edition in (1, 2):
-        name, topics = f"look{edition}", {"@later": EVENTS, "@totals": TABLE}
-        write_by(node, name, KEY, edition)
-        apply(node, name, {"out": lookup(KEY)}, topics, edition=edition)
-        send(node, f"{name}.later", SALES.items())
-        until_equal(lambda name=name: len(node.records(f"{name}.out")), len(SALES), "the lookups")
-        write_by(node, name, ["shop"], edition)
-        send(node, f"{name}.later", SALES.items())
-        expect_stop(node, "has other columns now")
-        equal([True] * len(SALES), [row["t"] is not None for _, row in results(node, f"{name}.out")])
-        done = node.attempt("validate", node.write(pipeline(name, {"out": lookup(KEY)}, topics, edition=edition)))
-        assert done.returncode != 0 and "does not match the key (shop)" in done.stdout + done.stderr, done
-        node.delete_beside(f"{name}_writer")
-        node.run("pipeline", "delete", name)
+def test_a_reader_knows_of_other_columns_before_their_rows_are_written(node):
+    write_by(node, "told", KEY, 2)
+    apply(node, "told", {"own": totals(KEY), "keys": join("own", "totals")}, {"@totals": TABLE}, edition=2)
+    until_equal(lambda: len(rows(node, "told.keys")), len(sums(SALES)), "the pairs")
+    write_by(node, "told", ["shop"], 2)
+    status = node.attempt("status").stdout
+    assert "has other columns now" in status, status
+    node.delete_beside("told_writer")
+    node.run("pipeline", "delete", "told")
 
 
 def main():

@@ -117,7 +117,6 @@ pub(super) fn lookup_keys(
     spec: &PipelineSpec,
     facts: &Facts,
     others: &[PipelineSpec],
-    problems: &mut Problems,
 ) -> BTreeMap<String, KeyNames> {
     let applied = others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
     let foreign: Vec<_> = others.iter().filter(|other| other.name != spec.name).collect();
@@ -139,20 +138,6 @@ pub(super) fn lookup_keys(
             None => (names(of_table.clone()), of_table.as_ref().and_then(KeyColumns::writer)),
         };
         let record = pipelines.key_behind(&Writer { part: part.clone(), spec, facts }, at, 0);
-        // Only of this plugin is it known which key it looks up.
-        let (name, config) = builtin_of(&part.plugins[at], &spec.plugins);
-        if let (Some(record), Some(table)) = (&record, &of_table)
-            && (name == "enrich" && config["by"].is_null())
-            && record.width().zip(table.width()).is_some_and(|(own, other)| own != other)
-        {
-            let message = format!(
-                "stage {:?} looks rows up by the key ({}), which does not match the key ({}) of {topic}",
-                part.name,
-                record.names.join(", "),
-                table.names.join(", ")
-            );
-            problems.error(part.place, message, Some("give both keys the same columns".to_owned()));
-        }
         // No array found an object in release 0.4, so only the order against another array can be meant.
         let record = match record {
             Some(record) if table.is_empty() => record.names_for_objects(of_table),
@@ -356,12 +341,6 @@ impl KeyColumns {
     /// Returns the columns of a composite key whose bytes don't name them.
     pub fn order(&self) -> Option<&[String]> {
         (self.names.len() > 1 && self.form != Form::Object).then_some(&self.names)
-    }
-
-    /// Returns the number of values in each key, if that is certain. The only field of a stage's `by` may hold a whole key.
-    fn width(&self) -> Option<usize> {
-        let is_certain = self.names.len() > 1 || self.has_scalars || self.form == Form::Object;
-        (is_certain && !self.is_presumed && self.form != Form::Beginning).then_some(self.names.len())
     }
 
     pub fn is_single(&self) -> bool {
