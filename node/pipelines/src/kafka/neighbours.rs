@@ -119,8 +119,11 @@ impl KafkaBackend {
         for topic in needed {
             rights.topic(topic, &[Operation::Read]);
         }
-        let error = check_rights(&self.connector, &rights).await.err()?;
-        matches!(error, RightsError::Missing { .. }).then(|| error.to_string())
+        match check_rights(&self.connector, &rights).await.err()? {
+            error @ RightsError::Missing { .. } => Some(error.to_string()),
+            // A check without an answer does not show that a missing right is back.
+            _ => self.neighbourhood.problem.lock().clone(),
+        }
     }
 
     /// Does the same again and again, if a new writer could make the plan wrong.
