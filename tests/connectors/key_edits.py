@@ -37,7 +37,8 @@ def test_edition_2_refuses_another_order_of_the_columns(node):
     def refusal(by, edition=2):
         file = pipeline("moved", {"totals": totals(by)}, {"@totals": TABLE}, edition=edition)
         done = node.attempt("validate", node.write(file))
-        return done.returncode != 0 and "has had the key (shop, day)" in done.stdout + done.stderr
+        assert done.returncode == 0 or "has had the key (shop, day)" in done.stdout + done.stderr, done
+        return done.returncode != 0
 
     for by in (KEY, ["shop"]):
         apply(node, "moved", {"totals": totals(by)}, {"@totals": TABLE}, edition=2)
@@ -65,9 +66,8 @@ def test_a_join_passes_the_rows_that_had_other_columns(node):
             return {(a["shop"], a["day"]): (b["shop"], b["day"], b["total"]) for a, b in pairs}
 
         expected = {group: (*group, total) for group, total in sums(SALES).items()}
-        for stage in ("keys", "foreign"):
+        for stage in ("keys", "foreign", "timed"):
             until_equal(lambda of=f"{name}.{stage}": found(of), expected, stage)
-        until_equal(lambda of=f"{name}.timed": set(found(of)), set(expected), "the join by time")
         node.delete_beside(f"{name}_writer")
         node.run("pipeline", "delete", name)
 
