@@ -14,6 +14,8 @@ pub struct Neighbours {
     pub pipelines: Arc<[PipelineSpec]>,
     /// The keys that their removed stages have left, by topic.
     pub former_keys: BTreeMap<String, KeyColumns>,
+    /// The columns of the composite keys that their earlier versions have written, by topic.
+    pub former_orders: Vec<(String, BTreeSet<Vec<String>>)>,
 }
 
 /// The administration of topics. When a change returns, the snapshots of this node include it.

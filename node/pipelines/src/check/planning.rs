@@ -76,6 +76,9 @@ impl Checker {
         if let Some(neighbours) = self.node.topics.neighbours() {
             written.neighbours = Some(neighbours.pipelines.clone());
             written.former_keys.extend(neighbours.former_keys.clone());
+            for (topic, orders) in neighbours.former_orders.clone() {
+                written.former_orders.entry(topic).or_default().extend(orders);
+            }
         }
         written.found = super::columns::within_level(&*self.node.peers, spec, found.clone())?;
         self.uploads

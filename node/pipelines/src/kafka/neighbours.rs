@@ -93,7 +93,10 @@ impl KafkaBackend {
             self.learn_from(&pipelines).await?;
         }
         let former_keys = stored.values().flat_map(|other| History::former_keys(&other.snapshot())).collect();
-        *self.neighbourhood.known.lock() = Some(Arc::new(Neighbours { pipelines, former_keys }));
+        let former_orders =
+            stored.values().flat_map(|other| History::former_orders(&other.snapshot())).collect();
+        *self.neighbourhood.known.lock() =
+            Some(Arc::new(Neighbours { pipelines, former_keys, former_orders }));
         *self.neighbourhood.problem.lock() = problem;
         Ok(stored.clone())
     }
