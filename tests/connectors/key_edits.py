@@ -1,10 +1,11 @@
-"""A writer changes the columns of its key while joins read its table. Plain Python computes the results."""
+"""A writer changes the columns of its key while joins and lookups read its table. Plain Python computes the results."""
 
 from collections import Counter
 
+from changing_rows import builtin
 from checks import chosen_platforms, equal, not_in_gate, run_tests, until_equal
-from key_columns import SALES, TABLE, rows, send, sums, totals
-from key_forms import EVENTS, apply, by_time, join, pipeline
+from key_columns import COLUMNS, SALES, TABLE, rows, send, sums, totals
+from key_forms import EVENTS, apply, by_time, expect_stop, join, pipeline, results
 from node import Node
 from platforms import Cluster, Workers
 
@@ -96,6 +97,97 @@ def test_a_reader_knows_of_other_columns_before_their_rows_are_written(node):
     assert "has other columns now" in status, status
     node.delete_beside("told_writer")
     node.run("pipeline", "delete", "told")
+
+
+@not_in_gate
+def test_a_pipeline_keeps_the_order_of_the_one_whose_topic_it_takes_over(node):
+    write_by(node, "heir", KEY, 2)
+    node.delete_beside("heir_writer")
+    apply(node, "heir", {"copy": {}}, {"@totals": TABLE}, edition=2)
+    file = pipeline("heir", {"totals": totals(KEY[::-1])}, {"@totals": TABLE}, edition=2)
+    done = node.attempt("validate", node.write(file))
+    assert done.returncode != 0 and "has had the key (shop, day)" in done.stdout + done.stderr, done
+    node.run("pipeline", "delete", "heir")
+
+
+def lookup(by=None):
+    stage = builtin("enrich", table="t") | {"from": "@later", "tables": {"t": "@totals"}}
+    return stage | ({"by": by} if by else {})
+
+
+BY_SHOP = lookup() | {"config": {"table": "t", "by": "shop"}}
+
+
+def found_totals(node, name):
+    return Counter((row["shop"], row["day"], row["t"] and row["t"]["total"]) for _, row in results(node, f"{name}.out"))
+
+
+@not_in_gate
+def test_a_lookup_stops_while_its_table_has_other_columns(node):
+    absent = {"shop": 99, "day": 99}
+    once = Counter((sale["shop"], sale["day"], sums(SALES).get((sale["shop"], sale["day"]))) for sale in SALES.values())
+    once[99, 99, None] += 1
+    for edition in (1, 2):
+        name, topics = f"look{edition}", {"@later": EVENTS, "@totals": TABLE}
+        write_by(node, name, KEY, edition)
+        apply(node, name, {"out": lookup(KEY)}, topics, edition=edition)
+        send(node, f"{name}.later", [*SALES.items(), (99, absent)])
+        until_equal(lambda name=name: found_totals(node, name), once, "the lookups")
+        write_by(node, name, ["shop"], edition)
+        send(node, f"{name}.later", [*SALES.items(), (99, absent)])
+        expect_stop(node, "has other columns now")
+        equal(once, found_totals(node, name))
+        write_by(node, name, KEY, edition)
+        apply(node, name, {"out": lookup(KEY)}, topics, edition=edition)
+        until_equal(lambda name=name: found_totals(node, name), once + once, "the lookups after the rollback")
+        node.delete_beside(f"{name}_writer")
+        node.run("pipeline", "delete", name)
+
+
+@not_in_gate
+def test_a_lookup_stops_at_a_key_that_can_never_match(node):
+    query = {"sql": 'SELECT shop, day, sum(total) AS total FROM "@in" GROUP BY shop, day'}
+    cases = [(1, totals("shop"), lookup(KEY)), (1, totals(KEY), lookup([*KEY, "total"])), (1, {"by": "shop"}, lookup(KEY))]
+    cases += [(2, totals(KEY), lookup("shop")), (2, query, lookup("shop")), (2, query, lookup())]
+    cases += [(2, totals(KEY), BY_SHOP)]
+    for at, (edition, writer, reader) in enumerate(cases):
+        name = f"unfit{at}"
+        topics = {"@in": EVENTS | {"columns": COLUMNS}, "@later": EVENTS, "@totals": TABLE}
+        apply(node, name, {"totals": writer, "out": reader}, topics, edition=edition)
+        send(node, f"{name}.in", SALES.items())
+        node.run("pipeline", "flush", name)
+        send(node, f"{name}.later", SALES.items())
+        expect_stop(node, "can never match the key (shop")
+        equal([], node.records(f"{name}.out"))
+        node.run("pipeline", "delete", name)
+
+
+@not_in_gate
+def test_a_lookup_passes_the_keys_that_may_be_meant(node):
+    """Its input has older rows with fewer columns, its table holds whole keys, or it looks a field up."""
+    for edition in (1, 2):
+        name = f"meant{edition}"
+        for by in (["shop"], KEY):
+            write_by(node, name, by, edition)
+        stages = {
+            "days": totals(KEY),
+            "shops": totals("shop"),
+            "pairs": builtin("jq", program="select(.shop > 0) | {pair: [.shop, .day]}"),
+            "whole": {"from": "@pairs", "by": "pair"},
+        }
+        topics = {f"@{table}": TABLE for table in ("totals", "days", "shops", "whole")}
+        apply(node, name, stages, topics, edition=edition)
+        node.run("pipeline", "flush", name)
+        readers = {"key": (lookup(), "days"), "field": (BY_SHOP, "shops"), "of_whole": (lookup(), "whole")}
+        for reader, (stage, table) in readers.items():
+            stages[reader] = stage | {"from": "@totals", "tables": {"t": f"@{table}"}}
+        apply(node, name, stages, topics | {f"@{reader}": TABLE for reader in readers}, edition=edition)
+        node.delete_beside(f"{name}_writer")
+        node.run("pipeline", "flush", name)
+        for reader in readers:
+            found = {(row["shop"], row["day"]): bool(row["t"]) for row in rows(node, f"{name}.{reader}").values()}
+            equal({group: reader != "of_whole" or group[0] > 0 for group in sums(SALES)}, found)
+        node.run("pipeline", "delete", name)
 
 
 def main():

@@ -8,9 +8,10 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::ops::ControlFlow;
 
 use millstream_description::Origin;
-use millstream_planner::stage::{EqualKeys, KeyWriter};
+use millstream_planner::stage::{EqualKeys, KeyNames, KeyWriter};
 use millstream_port::StateError;
 use millstream_value::key::{is_shortest_value, moved_places, number_in};
 use millstream_value::key_field::{KeyField, doubt_about};
@@ -27,6 +28,8 @@ use crate::partitioner::fnv1a;
 /// can only find its own bytes.
 pub(super) const QUERY: &[u8] = b"\xff\0millstream.equal ";
 const INDEX: &[u8] = b"\xff\0=";
+/// The beginning of a key that a plugin has made of a field, to keep its type.
+const FIELD: &[u8] = br#"{"schema":null,"payload":"#;
 /// A longer key is compared by its bytes.
 const KEY_BYTES_MAX: usize = 16 << 10;
 /// The [style](style_of) of all plain keys.
@@ -92,7 +95,10 @@ pub(super) fn mark_of(
     rules: &EqualKeys,
     is_partitioned: bool,
 ) -> Result<&'static [u8], StateError> {
-    let has_others = !rules.names.table.is_empty() || !indexed(copies, INDEX, 1)?.is_empty();
+    // A plugin asks for an equal key only if one may exist, and the host must see a single value that can't match.
+    let has_others = !rules.names.table.is_empty()
+        || (rules.ignores_quotes && rules.names.columns.len() > 1)
+        || !indexed(copies, INDEX, 1)?.is_empty();
     Ok(match rules.names.writer {
         Some(KeyWriter::Totals(_)) if has_others || is_partitioned => b"totals",
         Some(KeyWriter::Stage(_)) if has_others => b"stage",
@@ -136,7 +142,53 @@ pub(super) fn look_up(
         return Ok(Some(row));
     }
     let entries = indexed(copies, &wanted.prefix_in_index(), usize::MAX)?;
-    first_row(&wanted.keys_among(&entries, rules))
+    let row = first_row(&wanted.keys_among(&entries, rules))?;
+    if row.is_none() {
+        check_width((copies, truncates), rules, wanted, key.starts_with(FIELD))?;
+    }
+    Ok(row)
+}
+
+/// Stops at a key that can never match, because it has another number of values than a stage gives those of the table.
+fn check_width(
+    (copies, truncates): (&[&LocalCopy], &[Origin]),
+    rules: &EqualKeys,
+    wanted: &Key,
+    is_field: bool,
+) -> Result<(), StateError> {
+    let KeyNames { columns, record_width, .. } = &rules.names;
+    let Some(width) = wanted.width().filter(|width| !columns.is_empty() && *width != columns.len()) else {
+        return Ok(());
+    };
+    let is_mistake = match record_width.filter(|_| !is_field) {
+        // The record is from before an edit of its writer, or has an odd value.
+        Some(planned) if planned == columns.len() => false,
+        Some(planned) if planned == width && width > 1 => true,
+        // Release 0.4 was right if only a few records have such a key.
+        _ => rules.ignores_quotes,
+    };
+    let width_of_first = |range| {
+        let mut first = None;
+        table_rows::scan(copies, truncates, range, 1, &mut |key, _| {
+            first = Key::parse(key).map(|key| key.values.len());
+            ControlFlow::Break(())
+        })
+        .map(|()| first)
+    };
+    // The only column of the table may hold whole keys.
+    let may_be_whole = || -> Result<bool, StateError> {
+        Ok(width_of_first(Vec::new()..vec![u8::MAX])? != Some(1)
+            || width_of_first(b"[".to_vec()..b"\\".to_vec())? == Some(width))
+    };
+    if !is_mistake || (columns.len() == 1 && may_be_whole()?) {
+        return Ok(());
+    }
+    Err(StateError::Fatal(format!(
+        "the key {} can never match the key ({}) of the table: list one field for each of its columns in the stage's `by`, \
+         or filter such records out before the lookup",
+        String::from_iter(String::from_utf8_lossy(&wanted.plain(&wanted.values)).chars().take(100)),
+        columns.join(", ")
+    )))
 }
 
 /// Returns the keys whose rows [`look_up`] would find in a table with this index.
@@ -167,6 +219,11 @@ impl Key {
 
     fn only(&self) -> Option<&Value> {
         self.values.first().filter(|_| !self.is_composite)
+    }
+
+    /// Returns the number of its values, unless it is a text that may spell a whole key.
+    fn width(&self) -> Option<usize> {
+        self.only().is_none_or(|only| !only.text.starts_with(['[', '{'])).then_some(self.values.len())
     }
 
     fn finds_key(&self, key: &[u8], rules: &EqualKeys) -> bool {

@@ -17,6 +17,12 @@ pub struct KeyNames {
     pub table: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer: Option<KeyWriter>,
+    /// The columns of which a stage makes the table's keys, in any form. A key with another number of values never matches.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub columns: Vec<String>,
+    /// With `columns`, the number of values of which a stage makes the record's key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record_width: Option<usize>,
 }
 
 /// The stage that writes a table's keys of one column, with the field that it makes them of. Producers may write there, too.

@@ -2,6 +2,7 @@
 //!
 //! A reader that only lacks the field of a table's key learns it, and continues with its state. That field says only where
 //! a row [shows the type of its key](millstream_value::key_field), and the rows that it has already are read like that, too.
+//! A lookup also learns the columns of its table's key, unless their number changes.
 
 use std::collections::BTreeMap;
 
@@ -48,8 +49,17 @@ pub fn with_key_writers(spec: &PipelineSpec, all: &[PipelineSpec]) -> Option<Pla
             learned.facts.join_keys.insert(join, now);
         }
     }
-    for (part, now) in lookups.into_iter().filter(|(_, now)| now.writer.is_some()) {
-        learned.facts.lookup_keys.entry(part).or_default().writer = now.writer;
+    for (part, now) in lookups {
+        let planned = plan.facts.lookup_keys.get(&part).cloned().unwrap_or_default();
+        let mut names = KeyNames { writer: now.writer.clone().or(planned.writer.clone()), ..planned.clone() };
+        // Otherwise the lookup stops. A restart would look its backlog up before a build has written the new rows.
+        if planned.columns.is_empty() || now.columns.is_empty() || planned.columns.len() == now.columns.len()
+        {
+            (names.columns, names.record_width) = (now.columns, now.record_width);
+        }
+        if names != planned {
+            learned.facts.lookup_keys.insert(part, names);
+        }
     }
     (learned != *plan).then_some(learned)
 }
@@ -68,7 +78,9 @@ pub(super) fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -
     lookups.retain(|part, now| {
         let is_known = !now.record.is_empty() && !now.table.is_empty();
         let planned = plan.facts.lookup_keys.get(part).cloned().unwrap_or_default();
-        (is_known && places(now) != places(&planned)) || (now.writer.is_some() && planned.writer.is_none())
+        (is_known && places(now) != places(&planned))
+            || (now.writer.is_some() && planned.writer.is_none())
+            || (!now.columns.is_empty() && now.columns.len() != planned.columns.len())
     });
     joins.into_keys().chain(lookups.into_keys()).collect()
 }

@@ -133,18 +133,23 @@ pub(super) fn lookup_keys(
         // A topic keeps its rows when its writer is deleted.
         let before = applied.and_then(|plan| plan.facts.lookup_keys.get(&part.name));
         let of_table = pipelines.key_of(topic, 0);
-        let (table, writer) = match before.filter(|_| pipelines.writers(topic).is_empty()) {
-            Some(before) => (before.table.clone(), before.writer.clone()),
-            None => (names(of_table.clone()), of_table.as_ref().and_then(KeyColumns::writer)),
+        let (table, writer, columns) = match before.filter(|_| pipelines.writers(topic).is_empty()) {
+            Some(before) => (before.table.clone(), before.writer.clone(), before.columns.clone()),
+            None => {
+                let columns = of_table.as_ref().and_then(KeyColumns::all_names).unwrap_or_default();
+                (names(of_table.clone()), of_table.as_ref().and_then(KeyColumns::writer), columns.to_vec())
+            }
         };
         let record = pipelines.key_behind(&Writer { part: part.clone(), spec, facts }, at, 0);
+        let record_width = record.as_ref().and_then(KeyColumns::all_names).map(<[String]>::len);
+        let record_width = record_width.filter(|_| !columns.is_empty());
         // No array found an object in release 0.4, so only the order against another array can be meant.
         let record = match record {
             Some(record) if table.is_empty() => record.names_for_objects(of_table),
             record => names(record),
         };
         let writer = writer.or_else(|| pipelines.key_of_some_rows(topic)?.writer());
-        Some((part.name.clone(), KeyNames { record, table, writer }))
+        Some((part.name.clone(), KeyNames { record, table, writer, columns, record_width }))
             .filter(|(_, names)| *names != KeyNames::default())
     };
     spec.stages.iter().filter(|part| !facts.rules_of(&part.name).is_legacy()).filter_map(of_part).collect()
@@ -341,6 +346,11 @@ impl KeyColumns {
     /// Returns the columns of a composite key whose bytes don't name them.
     pub fn order(&self) -> Option<&[String]> {
         (self.names.len() > 1 && self.form != Form::Object).then_some(&self.names)
+    }
+
+    /// Returns its columns, unless a key may have further values.
+    fn all_names(&self) -> Option<&[String]> {
+        (!self.is_presumed && self.form != Form::Beginning).then_some(&self.names)
     }
 
     pub fn is_single(&self) -> bool {
