@@ -34,9 +34,9 @@ pub use millstream_planner::pipeline::look_ups::unknown_tables;
 pub use millstream_planner::pipeline::node::file_values;
 pub use millstream_planner::pipeline::passwords::{PASSWORD_REMEDY, refuse_passwords};
 pub use millstream_planner::pipeline::plan::{
-    FoundColumns, KeyColumns, Original, Outdated, OutdatedStages, Plan, Reading, Rules, Shuffle, Step,
-    Upstream, input_kind, known_columns, outdated_stages, release_0_3, upstream, with_key_writers,
-    written_keys,
+    FormerOutput, FoundColumns, Original, Outdated, OutdatedStages, Plan, Reading, Rules, Shuffle, Step,
+    Upstream, input_kind, known_columns, outdated_stages, outputs_of, release_0_3, upstream,
+    with_key_writers,
 };
 pub use millstream_planner::pipeline::problem::{Place, Problem, Severity, did_you_mean};
 pub use millstream_planner::pipeline::schema::json_schema;

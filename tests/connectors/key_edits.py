@@ -1,5 +1,6 @@
 """A writer changes the columns of its key while joins and lookups read its table. Plain Python computes the results."""
 
+import json
 from collections import Counter
 
 from changing_rows import builtin
@@ -147,9 +148,9 @@ def test_a_lookup_stops_while_its_table_has_other_columns(node):
 @not_in_gate
 def test_a_lookup_stops_at_a_key_that_can_never_match(node):
     query = {"sql": 'SELECT shop, day, sum(total) AS total FROM "@in" GROUP BY shop, day'}
-    cases = [(1, totals("shop"), lookup(KEY)), (1, totals(KEY), lookup([*KEY, "total"])), (1, {"by": "shop"}, lookup(KEY))]
+    cases = [(1, totals("shop"), lookup(KEY)), (1, totals(KEY), lookup([*KEY, "total"]))]
     cases += [(2, totals(KEY), lookup("shop")), (2, query, lookup("shop")), (2, query, lookup())]
-    cases += [(2, totals(KEY), BY_SHOP)]
+    cases += [(2, totals(KEY), BY_SHOP), (1, {"by": "shop"}, lookup(KEY))]
     for at, (edition, writer, reader) in enumerate(cases):
         name = f"unfit{at}"
         topics = {"@in": EVENTS | {"columns": COLUMNS}, "@later": EVENTS, "@totals": TABLE}
@@ -188,6 +189,98 @@ def test_a_lookup_passes_the_keys_that_may_be_meant(node):
             found = {(row["shop"], row["day"]): bool(row["t"]) for row in rows(node, f"{name}.{reader}").values()}
             equal({group: reader != "of_whole" or group[0] > 0 for group in sums(SALES)}, found)
         node.run("pipeline", "delete", name)
+
+
+def refusal_of(node, file):
+    done = node.attempt("validate", node.write(file))
+    return done.stdout + done.stderr if done.returncode else ""
+
+
+@not_in_gate
+def test_a_new_reader_knows_the_columns_of_a_deleted_writer(node):
+    keyed = writer("left", KEY, 2)
+    keyed["stages"]["totals"] = {"from": "left.in", "by": KEY, "to": "left.totals"}
+    node.apply_beside(keyed)
+    sales = [{"shop": 1, "day": 2, "total": 10}, {"shop": 2, "day": 1, "total": 50}]
+    send(node, "left.in", enumerate(sales))
+    until_equal(lambda: len(rows(node, "left.totals")), 2, "the table")
+    node.delete_beside("left_writer")
+    stages = {"out": lookup(KEY[::-1]) | {"read": "events"}, "foreign": join("later", "totals", by={"a": KEY[::-1]})}
+    apply(node, "left", stages, {"@later": TABLE, "@totals": TABLE}, edition=2)
+    send(node, "left.later", enumerate(sales))
+    until_equal(lambda: found_totals(node, "left"), Counter([(1, 2, 10), (2, 1, 50)]), "the lookups")
+    pairs = {str(n): {"a": sale, "b": sale} for n, sale in enumerate(sales)}
+    until_equal(lambda: rows(node, "left.foreign"), pairs, "the foreign keys")
+    node.run("pipeline", "delete", "left")
+
+
+@not_in_gate
+def test_edition_2_pairs_no_column_with_another_one_than_its_namesake(node):
+    unclear, topics = ["day", "store"], {"@later": TABLE, "@totals": TABLE}
+    for name, reader, reason in (
+        ("unclear1", join("later", "totals", by={"a": unclear}), "at another position"),
+        ("unclear2", by_time("later", "totals", (unclear, "$key")), "can never match the key"),
+    ):
+        apply(node, name, {"totals": totals(KEY), "out": reader}, topics, edition=2)
+        send(node, f"{name}.later", [(0, {"store": 1, "day": 2})])
+        send(node, f"{name}.in", SALES.items())
+        expect_stop(node, reason)
+        equal([], node.records(f"{name}.out"))
+        for by, expected in ((unclear, True), (unclear[::-1], False)):
+            stages = {"totals": totals(KEY), "look": lookup(by) | {"read": "events"}}
+            refusal = refusal_of(node, pipeline(name, stages, topics, edition=2))
+            equal((expected, expected), (bool(refusal), "at another position" in refusal))
+        node.run("pipeline", "delete", name)
+
+
+@not_in_gate
+def test_readers_stop_if_a_column_is_replaced_in_edition_2(node):
+    write_by(node, "other", KEY, 2)
+    stages = {"out": lookup(KEY) | {"read": "events"}, "foreign": join("later", "totals", by={"a": KEY})}
+    apply(node, "other", stages, {"@later": TABLE, "@totals": TABLE}, edition=2)
+    write_by(node, "other", ["shop", "item"], 2)
+    send(node, "other.later", SALES.items())
+
+    def stopped():
+        all_stages = json.loads(node.attempt("status", "--json").stdout)["stages"]
+        return {of["stage"].split(".")[0] for of in all_stages if "has other columns now" in (of["reason"] or "")}
+
+    until_equal(stopped, set(stages), "both readers have stopped")
+    equal([[], []], [node.records(f"other.{stage}") for stage in stages])
+    node.delete_beside("other_writer")
+    node.run("pipeline", "delete", "other")
+
+
+@not_in_gate
+def test_edition_2_refuses_the_versions_of_computed_rows(node):
+    """Totals of several partitions write their last version with the timestamp of any record."""
+    as_of = join("later", "totals", as_of="b") | {"by": {"@later": "shop", "@totals": "$key"}}
+    query = 'SELECT t.total FROM "@later" e JOIN "@totals" FOR SYSTEM_TIME AS OF e._timestamp AS t ON t.shop = e.shop'
+    of_query = {"sql": 'SELECT shop, sum(total) AS total FROM "@in" GROUP BY shop'}
+    topics = {"@in": EVENTS | {"columns": COLUMNS}, "@later": EVENTS | {"columns": COLUMNS}, "@totals": EVENTS}
+    hourly = builtin("aggregate", by="shop", window="1h", values={"n": "count"})
+
+    def is_refused(stages, edition=2):
+        refusal = refusal_of(node, pipeline("past", stages, topics, edition=edition))
+        assert not refusal or "can have an earlier timestamp" in refusal, refusal
+        return bool(refusal)
+
+    apply(node, "past", {"out": as_of}, topics, edition=2)
+    assert is_refused({"totals": totals("shop"), "out": as_of})
+    assert is_refused({"sums": totals("shop"), "totals": {"from": "@sums"}, "out": as_of})
+    assert is_refused({"totals": of_query, "out": as_of})
+    assert is_refused({"totals": of_query, "out": {"sql": query}})
+    assert not is_refused({"totals": totals("shop"), "out": as_of}, edition=1)
+    assert not is_refused({"totals": totals("shop"), "out": as_of | {"read": "events"}})
+    assert not is_refused({"totals": hourly, "out": as_of})
+    assert not is_refused({"totals": {"by": "shop"}, "out": as_of})
+    late = writer("past", ["shop"], 2)
+    del late["topics"]
+    node.apply_beside(late)
+    expect_stop(node, "can have an earlier timestamp")
+    node.delete_beside("past_writer")
+    assert is_refused({"out": as_of})
+    node.run("pipeline", "delete", "past")
 
 
 def main():

@@ -52,6 +52,16 @@ pub fn moved_places(wanted: &[String], names: &[String]) -> Option<Vec<usize>> {
     (places.len() == names.len() && !places.is_sorted()).then_some(places)
 }
 
+/// True if only some columns have a namesake, and one of these is at another position, as in `[day, store]` and `[shop, day]`.
+/// Then either the names or the order may be meant.
+#[must_use]
+pub fn is_pairing_unclear(wanted: &[String], names: &[String]) -> bool {
+    let places = places_by_name(wanted, names);
+    wanted.len() == names.len()
+        && places.contains(&None)
+        && places.iter().enumerate().any(|(at, place)| place.is_some_and(|place| place != at))
+}
+
 /// Grows with the steps at the end of two paths that are equal, like those of `after.shop.id` and `Shop.id`. It is 0
 /// if their last steps differ.
 #[must_use]

@@ -5,17 +5,15 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use millstream_api::pipelines::ApplyRequest;
-use millstream_runtime::pipeline::{KeyColumns, Pipeline, PipelineSpec, Problem};
+use millstream_runtime::pipeline::{FormerOutput, Pipeline, PipelineSpec, Problem};
 
 use super::health::Health;
 
 /// The pipelines of other workers in the same cluster.
 pub struct Neighbours {
     pub pipelines: Arc<[PipelineSpec]>,
-    /// The keys that their removed stages have left, by topic.
-    pub former_keys: BTreeMap<String, KeyColumns>,
-    /// The columns of the composite keys that their earlier versions have written, by topic.
-    pub former_orders: Vec<(String, BTreeSet<Vec<String>>)>,
+    /// The traces of their earlier versions, by topic.
+    pub former_outputs: Vec<(String, FormerOutput)>,
 }
 
 /// The administration of topics. When a change returns, the snapshots of this node include it.

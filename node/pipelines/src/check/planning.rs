@@ -7,7 +7,7 @@ use millstream_api::position::Position;
 use millstream_base::gather::Gather as _;
 use millstream_runtime::pipeline::{
     PipelineSpec, Planned, Problem, Repartition, Severity, Shuffle, StageDefinition, TopicSpec, World,
-    make_plan,
+    make_plan, outputs_of,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -71,15 +71,7 @@ impl Checker {
         written.amendable_queries = building.amendable_queries(snapshot, &spec.name);
         written.legacy_parts =
             legacy_parts(spec, snapshot, self.node.peers.cluster_level().current, *building);
-        written.former_keys = History::former_keys(snapshot);
-        written.former_orders = History::former_orders(snapshot);
-        if let Some(neighbours) = self.node.topics.neighbours() {
-            written.neighbours = Some(neighbours.pipelines.clone());
-            written.former_keys.extend(neighbours.former_keys.clone());
-            for (topic, orders) in neighbours.former_orders.clone() {
-                written.former_orders.entry(topic).or_default().extend(orders);
-            }
-        }
+        self.add_other_writers(&mut written, snapshot);
         written.found = super::columns::within_level(&*self.node.peers, spec, found.clone())?;
         self.uploads
             .add_builtins(&written, &mut request.plugins, preview.is_none())
@@ -125,6 +117,21 @@ impl Checker {
         }
         report_unplanned(spec, split.ok(), &others, &mut planned, (current, &remedy));
         Ok(planned)
+    }
+
+    /// Adds the pipelines of other workers, and the traces of earlier writers. The file may remove a writer that still runs.
+    fn add_other_writers(&self, written: &mut PipelineSpec, snapshot: &Snapshot) {
+        let mut former = History::former_outputs(snapshot);
+        if let Some(neighbours) = self.node.topics.neighbours() {
+            written.neighbours = Some(neighbours.pipelines.clone());
+            former.extend(neighbours.former_outputs.iter().cloned());
+        }
+        let all = applied_specs(snapshot);
+        former
+            .extend(all.iter().filter(|own| own.name == written.name).flat_map(|own| outputs_of(own, &all)));
+        for (topic, output) in former {
+            written.former_outputs.entry(topic).or_default().add(output);
+        }
     }
 }
 

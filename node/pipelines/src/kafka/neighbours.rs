@@ -92,11 +92,9 @@ impl KafkaBackend {
         if self.neighbourhood.has_tasks.load(Ordering::Relaxed) {
             self.learn_from(&pipelines).await?;
         }
-        let former_keys = stored.values().flat_map(|other| History::former_keys(&other.snapshot())).collect();
-        let former_orders =
-            stored.values().flat_map(|other| History::former_orders(&other.snapshot())).collect();
-        *self.neighbourhood.known.lock() =
-            Some(Arc::new(Neighbours { pipelines, former_keys, former_orders }));
+        let former_outputs =
+            stored.values().flat_map(|other| History::former_outputs(&other.snapshot())).collect();
+        *self.neighbourhood.known.lock() = Some(Arc::new(Neighbours { pipelines, former_outputs }));
         *self.neighbourhood.problem.lock() = problem;
         Ok(stored.clone())
     }

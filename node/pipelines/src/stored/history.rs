@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_api::graph::NodeKind;
 use millstream_runtime::partitioner::Partitioner;
-use millstream_runtime::pipeline::{KeyColumns, PipelineSpec, StageDefinition, written_keys};
+use millstream_runtime::pipeline::{FormerOutput, PipelineSpec, StageDefinition, outputs_of};
 use millstream_runtime::stage::REPARTITION_PREFIX;
 use serde::{Deserialize, Serialize};
 
@@ -48,16 +48,13 @@ pub(crate) struct History {
     /// By the id of a topic whose rows a rebuild has deleted, the offsets at which the new rows of its partitions begin.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) cleared: BTreeMap<String, BTreeMap<i32, i64>>,
-    /// By the id of a topic, the key of one column that a removed part has written there.
+    /// By the id of a topic, the traces of the earlier versions that have written it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    keys: BTreeMap<String, KeyColumns>,
-    /// By the id of a topic, the columns of the composite keys that earlier versions have written there.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    orders: BTreeMap<String, BTreeSet<Vec<String>>>,
+    outputs: BTreeMap<String, FormerOutput>,
 }
 
 impl History {
-    /// Returns the histories of all pipelines as one.
+    /// Returns the histories of all pipelines as one, without their [outputs](Self::former_outputs).
     pub(crate) fn of_all(snapshot: &Snapshot) -> Self {
         let mut all = Self::default();
         for (_, document) in snapshot.documents(HISTORY) {
@@ -71,8 +68,7 @@ impl History {
                 of_other_groups,
                 of_old_builds,
                 cleared,
-                keys,
-                orders,
+                outputs: _,
             } = serde_json::from_slice(document.bytes).unwrap_or_default();
             all.parts.extend(parts);
             all.rewritten.extend(rewritten);
@@ -82,23 +78,19 @@ impl History {
             all.placed_by.extend(placed_by);
             all.of_other_groups.extend(of_other_groups);
             all.of_old_builds.extend(of_old_builds);
-            all.keys.extend(keys);
-            for (id, orders) in orders {
-                all.orders.entry(id).or_default().extend(orders);
-            }
             cleared.into_iter().for_each(|(id, ends)| all.note_cleared(&id, ends));
         }
         all
     }
 
-    /// Returns the keys that removed parts have left, by the names of their topics.
-    pub(crate) fn former_keys(snapshot: &Snapshot) -> BTreeMap<String, KeyColumns> {
-        by_name(snapshot, Self::of_all(snapshot).keys)
-    }
-
-    /// Returns the columns of the composite keys that topics have had, by their names.
-    pub(crate) fn former_orders(snapshot: &Snapshot) -> BTreeMap<String, BTreeSet<Vec<String>>> {
-        by_name(snapshot, Self::of_all(snapshot).orders)
+    /// Returns the traces that the earlier versions of each pipeline have left, with the names of their topics.
+    pub(crate) fn former_outputs(snapshot: &Snapshot) -> Vec<(String, FormerOutput)> {
+        let topics = snapshot.topics();
+        let names = BTreeMap::from_iter(topics.iter().map(|topic| (topic.id.to_string(), topic.name)));
+        let histories =
+            snapshot.documents(HISTORY).filter_map(|(_, of)| serde_json::from_slice(of.bytes).ok());
+        let outputs = histories.flat_map(|history: Self| history.outputs);
+        outputs.filter_map(|(id, output)| Some(((*names.get(&id)?).to_owned(), output))).collect()
     }
 
     /// Returns the offset behind the rows that a rebuild has deleted, or 0.
@@ -112,14 +104,6 @@ impl History {
             *noted = end.max(*noted);
         }
     }
-}
-
-fn by_name<T>(snapshot: &Snapshot, mut by_id: BTreeMap<String, T>) -> BTreeMap<String, T> {
-    let topics = snapshot.topics();
-    topics
-        .iter()
-        .filter_map(|topic| Some((topic.name.to_string(), by_id.remove(&topic.id.to_string())?)))
-        .collect()
 }
 
 /// Returns the id of a stage's changelog. A reset that deletes the state gives it another one.
@@ -146,15 +130,13 @@ pub(crate) async fn remember_parts(
         part.ending = Some(Ending::of(part, &snapshot, now_ms));
     }
     let all = applied_specs(&snapshot);
-    let next_keys = after.map(|after| written_keys(after, &all)).unwrap_or_default();
+    let next = after.map(|after| outputs_of(after, &all)).unwrap_or_default();
+    let mut outputs = outputs_of(before, &all);
+    outputs.retain(|topic, output| next.get(topic) != Some(output) && *output != FormerOutput::default());
     let add = |history: &mut History| {
-        for (topic, key) in written_keys(before, &all) {
-            let Some(id) = snapshot.topic(&topic).map(|topic| topic.id.to_string()) else { continue };
-            if let Some(order) = key.order().filter(|_| next_keys.get(&topic) != Some(&key)) {
-                history.orders.entry(id).or_default().insert(order.to_vec());
-            } else if key.is_single() && ended.iter().any(|part| part.to.contains(&topic)) {
-                history.keys.insert(id, key);
-            }
+        for (topic, output) in outputs {
+            let Some(topic) = snapshot.topic(&topic) else { continue };
+            history.outputs.entry(topic.id.to_string()).or_default().add(output);
         }
         history.parts.retain(|part| !ended.iter().any(|other| is_same(part, other)));
         history.parts.splice(..0, ended);
@@ -188,8 +170,7 @@ pub(crate) async fn change_history(
     }
     history.placed_by.retain(|id, _| exists.contains(id));
     history.cleared.retain(|id, _| exists.contains(id));
-    history.keys.retain(|id, _| exists.contains(id));
-    history.orders.retain(|id, _| exists.contains(id));
+    history.outputs.retain(|id, _| exists.contains(id));
     let bytes = loop {
         let bytes = serde_json::to_vec(&history).expect("names are JSON");
         if bytes.len() <= HISTORY_BYTES_MAX || history.parts.pop().is_none() {

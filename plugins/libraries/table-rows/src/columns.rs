@@ -1,6 +1,7 @@
 //! Pairs the columns of two composite keys by their names.
 
 use millstream_sdk::check_json_nesting;
+pub use millstream_value::key::is_pairing_unclear;
 use millstream_value::key::{likeness, places_by_name};
 use record_identity::ignores_quotes;
 use serde_json::value::RawValue;

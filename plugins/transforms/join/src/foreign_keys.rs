@@ -6,10 +6,11 @@
 use millstream_sdk::description::FIELD_HEADER;
 use millstream_sdk::prelude::*;
 use table_rows::columns::{
-    COLUMNS_HEADER, SELECTED_HEADER, places_of_listed, places_of_namesakes, places_of_selected, values_of,
+    COLUMNS_HEADER, SELECTED_HEADER, is_pairing_unclear, places_of_listed, places_of_namesakes,
+    places_of_selected, values_of,
 };
 use table_rows::key_field::KeyField;
-use table_rows::{names_in_key, plain_key};
+use table_rows::{ignores_quotes, names_in_key, plain_key};
 
 /// The keys of the store: the columns of the last foreign key, those of the last referenced key, and a mark that two
 /// of them have fitted.
@@ -47,12 +48,11 @@ impl ForeignKeys {
             Some(values) => {
                 let mut names = names()?;
                 names.truncate(values.len());
-                let places = match record.header(SELECTED_HEADER).and_then(|header| header.value) {
-                    Some(selected) => places_of_selected(
-                        &self.by,
-                        &names,
-                        &serde_json::from_slice::<Vec<String>>(selected)?,
-                    ),
+                let selected = record.header(SELECTED_HEADER).and_then(|header| header.value);
+                let selected = selected.map(serde_json::from_slice::<Vec<String>>).transpose()?;
+                self.check_pairing(selected.as_ref().unwrap_or(&names))?;
+                let places = match selected {
+                    Some(selected) => places_of_selected(&self.by, &names, &selected),
                     None => places_of_listed(&self.by, &names),
                 };
                 let arranged = places.into_iter().map(|at| values[at]);
@@ -66,6 +66,19 @@ impl ForeignKeys {
                 self.by.join(", ")
             ))),
         }
+    }
+
+    /// Stops if the names of the columns say something else than their order. In the first edition, only the order counts.
+    fn check_pairing(&self, names: &[String]) -> Result<()> {
+        if !ignores_quotes() || !is_pairing_unclear(&self.by, names) {
+            return Ok(());
+        }
+        Err(Error::stop(format!(
+            "the foreign key ({}) has a column of the key ({}) at another position: list its fields in the order of that key, \
+             and rename a field that only shares its name",
+            self.by.join(", "),
+            names.join(", ")
+        )))
     }
 
     /// Checks the value of a foreign key's only field. `key` is its plain form.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use millstream_sdk::description::KEY_FIELDS_HEADER;
 use millstream_sdk::json_members;
 use millstream_sdk::prelude::*;
-use millstream_value::key::places_by_name;
+use millstream_value::key::{is_pairing_unclear, places_by_name};
 use millstream_value::key_field::{KeyField, doubt_about};
 use record_identity::{canonical, ignores_quotes};
 use serde::Deserialize;
@@ -290,7 +290,8 @@ impl<'k> Found<'k> {
         if common.form == Form::Listed {
             // An object never matched a list in release 0.4, so no file relies on its order.
             let pair = if self.is_object { places_of_namesakes } else { places_of_listed };
-            return Some(pair(&common.names, &self.names));
+            let is_unclear = ignores_quotes() && is_pairing_unclear(&common.names, &self.names);
+            return (!is_unclear).then(|| pair(&common.names, &self.names));
         }
         let mut places = places_by_name(&common.names, &self.names);
         places.resize(count, None);

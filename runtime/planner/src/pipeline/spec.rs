@@ -24,7 +24,7 @@ mod time;
 mod topics;
 mod writing;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -107,10 +107,8 @@ pub struct PipelineSpec {
     pub amendable_queries: Vec<String>,
     /// Set likewise to the parts that keep [`Rules::Legacy`](super::plan::Rules::Legacy).
     pub legacy_parts: Vec<String>,
-    /// Set likewise to the keys that deleted stages have left in topics.
-    pub former_keys: BTreeMap<String, super::plan::KeyColumns>,
-    /// Set likewise to the columns of the composite keys that topics have had.
-    pub former_orders: BTreeMap<String, BTreeSet<Vec<String>>>,
+    /// Set likewise to what earlier writers have left, by topic.
+    pub former_outputs: BTreeMap<String, super::plan::FormerOutput>,
     /// Set likewise on workers, to the pipelines of other workers.
     pub neighbours: Option<Arc<[Self]>>,
     pub functions: Vec<FunctionSpec>,
@@ -144,8 +142,7 @@ impl PipelineSpec {
             may_extend_states: false,
             amendable_queries: Vec::new(),
             legacy_parts: Vec::new(),
-            former_keys: BTreeMap::new(),
-            former_orders: BTreeMap::new(),
+            former_outputs: BTreeMap::new(),
             neighbours: None,
             functions: Vec::new(),
             schemas: Vec::new(),

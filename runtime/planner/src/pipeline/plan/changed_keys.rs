@@ -2,7 +2,7 @@
 //!
 //! A reader that only lacks the field of a table's key learns it, and continues with its state. That field says only where
 //! a row [shows the type of its key](millstream_value::key_field), and the rows that it has already are read like that, too.
-//! A lookup also learns the columns of its table's key, unless their number changes.
+//! A lookup also learns the columns of its table's key from their first writer.
 
 use std::collections::BTreeMap;
 
@@ -53,8 +53,7 @@ pub fn with_key_writers(spec: &PipelineSpec, all: &[PipelineSpec]) -> Option<Pla
         let planned = plan.facts.lookup_keys.get(&part).cloned().unwrap_or_default();
         let mut names = KeyNames { writer: now.writer.clone().or(planned.writer.clone()), ..planned.clone() };
         // Otherwise the lookup stops. A restart would look its backlog up before a build has written the new rows.
-        if planned.columns.is_empty() || now.columns.is_empty() || planned.columns.len() == now.columns.len()
-        {
+        if planned.columns.is_empty() || now.columns.is_empty() || is_alike(&now, &planned, spec.edition) {
             (names.columns, names.record_width) = (now.columns, now.record_width);
         }
         if names != planned {
@@ -62,6 +61,12 @@ pub fn with_key_writers(spec: &PipelineSpec, all: &[PipelineSpec]) -> Option<Pla
         }
     }
     (learned != *plan).then_some(learned)
+}
+
+/// True if a lookup can continue when the key of its table has become another. Each row shows the field of a single column.
+fn is_alike(now: &KeyNames, planned: &KeyNames, edition: u8) -> bool {
+    now.columns.len() == planned.columns.len()
+        && (edition == 1 || now.columns.len() == 1 || now.columns == planned.columns)
 }
 
 /// Returns the joins and lookups that were planned before another pipeline has given an input the key that it has now.
@@ -80,7 +85,8 @@ pub(super) fn joins_with_other_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -
         let planned = plan.facts.lookup_keys.get(part).cloned().unwrap_or_default();
         (is_known && places(now) != places(&planned))
             || (now.writer.is_some() && planned.writer.is_none())
-            || (!now.columns.is_empty() && now.columns.len() != planned.columns.len())
+            || (!now.columns.is_empty()
+                && (planned.columns.is_empty() || !is_alike(now, &planned, spec.edition)))
     });
     joins.into_keys().chain(lookups.into_keys()).collect()
 }

@@ -65,7 +65,8 @@ pub fn make_plan(
     check_compacted_results(spec, &facts, config_of, &mut problems);
     facts.join_keys = super::key_columns::join_keys(spec, &facts, wider.others, &mut problems);
     facts.lookup_keys = super::key_columns::lookup_keys(spec, &facts, wider.others);
-    super::key_columns::check_moved_columns(spec, &facts, wider.others, &mut problems);
+    super::former::check_moved_columns(spec, &facts, wider.others, &mut problems);
+    super::readers::check_readers(spec, &facts, wider.others, &mut problems);
     facts.old_totals = legacy::old_totals(spec, &facts, cluster.others);
     hash_new_keys(spec, cluster.others, shuffles, &mut facts);
     keep_shuffles(spec, shuffles, &mut facts, &mut problems);

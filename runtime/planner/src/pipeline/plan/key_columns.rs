@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::super::problem::Problems;
 use super::super::spec::{BUILTIN, PipelineSpec, StageDefinition, builtin_of, fields_in};
 use super::edge::maps_rows;
+use super::former::FormerOutput;
 use super::planner::writes;
 use super::{Facts, Plan};
 use crate::own_plugins::REKEY;
@@ -23,7 +24,7 @@ const STEPS_MAX: usize = 64;
 /// The columns of which a stage makes the keys of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct KeyColumns {
+pub(super) struct KeyColumns {
     names: Vec<String>,
     form: Form,
     /// True if edition 2 has written `7` in the place of `"7"`.
@@ -74,15 +75,14 @@ pub(super) fn join_keys(
     problems: &mut Problems,
 ) -> BTreeMap<String, JoinKey> {
     let applied = others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
-    let foreign: Vec<_> = others.iter().filter(|other| other.name != spec.name).collect();
+    let pipelines = Pipelines::new(spec, facts, others);
     let mut keys = BTreeMap::new();
     for part in spec.stages.iter().filter(|part| !facts.rules_of(&part.name).is_legacy()) {
-        let pipelines = Pipelines { own: (spec, facts), foreign: &foreign };
         // A topic keeps its rows when its writer is deleted.
         let before = applied.and_then(|plan| plan.facts.join_keys.get(&part.name));
-        let of_topic = |topic: &String| match pipelines.writers(topic).is_empty() {
-            true => before?.topics.get(topic).cloned(),
-            false => pipelines.key_of(topic, 0),
+        let of_topic = |topic: &String| {
+            let planned = before.filter(|_| pipelines.writers(topic).is_empty());
+            planned.and_then(|key| key.topics.get(topic).cloned()).or_else(|| pipelines.key_of(topic, 0))
         };
         let of_some_rows = |topic: &String| of_topic(topic).or_else(|| pipelines.key_of_some_rows(topic));
         let key = JoinKey::of(part, spec, facts, of_some_rows).filter(JoinKey::has_field);
@@ -119,12 +119,9 @@ pub(super) fn lookup_keys(
     others: &[PipelineSpec],
 ) -> BTreeMap<String, KeyNames> {
     let applied = others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
-    let foreign: Vec<_> = others.iter().filter(|other| other.name != spec.name).collect();
-    let pipelines = Pipelines { own: (spec, facts), foreign: &foreign };
+    let pipelines = Pipelines::new(spec, facts, others);
     let of_part = |part: &StageDefinition| {
-        let mut plugins = facts.descriptions.get(&part.name)?.iter().enumerate();
-        let (at, name) = plugins.find_map(|(at, plugin)| Some((at, plugin.looks_up.as_ref()?)))?;
-        let topic = &part.tables.iter().find(|table| table.name == *name)?.topic;
+        let (topic, record) = pipelines.lookup_of(part)?;
         let names = |key: Option<KeyColumns>| {
             key.filter(|key| key.form == Form::Array && key.names.len() > 1 && !key.is_listed_in(spec))
                 .map(|key| key.names)
@@ -140,7 +137,6 @@ pub(super) fn lookup_keys(
                 (names(of_table.clone()), of_table.as_ref().and_then(KeyColumns::writer), columns.to_vec())
             }
         };
-        let record = pipelines.key_behind(&Writer { part: part.clone(), spec, facts }, at, 0);
         let record_width = record.as_ref().and_then(KeyColumns::all_names).map(<[String]>::len);
         let record_width = record_width.filter(|_| !columns.is_empty());
         // No array found an object in release 0.4, so only the order against another array can be meant.
@@ -153,52 +149,6 @@ pub(super) fn lookup_keys(
             .filter(|(_, names)| *names != KeyNames::default())
     };
     spec.stages.iter().filter(|part| !facts.rules_of(&part.name).is_legacy()).filter_map(of_part).collect()
-}
-
-/// In edition 2, refuses to give the columns of a topic's key another order. Readers would take the old key `[1,2]` for the
-/// new one, which belongs to another group.
-pub(super) fn check_moved_columns(
-    spec: &PipelineSpec,
-    facts: &Facts,
-    others: &[PipelineSpec],
-    problems: &mut Problems,
-) {
-    if spec.edition == 1 {
-        return;
-    }
-    let applied = others.iter().find(|other| other.name == spec.name);
-    let before = applied.map(|applied| written_keys(applied, others)).unwrap_or_default();
-    let foreign: Vec<_> = others.iter().filter(|other| other.name != spec.name).collect();
-    let pipelines = Pipelines { own: (spec, facts), foreign: &foreign };
-    for (topic, place) in spec.stages.iter().flat_map(|part| &part.to) {
-        let (key, before) = (pipelines.key_of(topic, 0), before.get(topic).and_then(KeyColumns::order));
-        let Some(now) = key.as_ref().and_then(KeyColumns::order).filter(|now| Some(*now) != before) else {
-            continue;
-        };
-        let is_moved = |old: &&[String]| {
-            *old != now && old.len() == now.len() && old.iter().all(|name| now.contains(name))
-        };
-        let former = spec.former_orders.get(topic).into_iter().flatten().map(Vec::as_slice);
-        if let Some(old) = before.into_iter().chain(former).find(is_moved) {
-            let (old, now) = (old.join(", "), now.join(", "));
-            let message = format!(
-                "topic {topic} has had the key ({old}), so its readers would mistake the old keys for those of ({now})"
-            );
-            let remedy = format!("keep the order ({old}), or write to another topic");
-            problems.error(*place, message, Some(remedy));
-        }
-    }
-}
-
-/// Returns the keys that an applied pipeline writes, by topic. A later plan gets them as its
-/// [`former_keys`](PipelineSpec::former_keys) and [`former_orders`](PipelineSpec::former_orders).
-pub fn written_keys(spec: &PipelineSpec, all: &[PipelineSpec]) -> BTreeMap<String, KeyColumns> {
-    let Some(plan) = &spec.plan else { return BTreeMap::new() };
-    let (unsplit, foreign) =
-        (spec.unsplit(), Vec::from_iter(all.iter().filter(|other| other.name != spec.name)));
-    let pipelines = Pipelines { own: (&unsplit, &plan.facts), foreign: &foreign };
-    let outputs = unsplit.stages.iter().flat_map(|part| &part.to);
-    outputs.filter_map(|(topic, _)| Some((topic.clone(), pipelines.key_of(topic, 0)?))).collect()
 }
 
 impl Plan {
@@ -294,9 +244,15 @@ impl JoinKey {
             let is_arranged = planned.is_some() && own.form == Form::Object;
             let is_listed = ignores_names && [own.form, expected.form].contains(&Form::Listed);
             // The shuffle would take the keys with a further value for those of an earlier version.
-            let has_grown = own.form == Form::Beginning
-                && planned.and_then(|key| key.topics.get(topic)).is_some_and(|old| old.form != own.form);
-            has_grown || !own.can_match(expected) || !(is_arranged || is_listed || own.has_bytes_of(expected))
+            let old = planned.and_then(|key| key.topics.get(topic));
+            let has_grown = own.form == Form::Beginning && old.is_some_and(|old| old.form != own.form);
+            // A column with another name would be paired by its position, though it may mean something else.
+            let is_renamed =
+                edition > 1 && own.names.len() > 1 && old.is_some_and(|old| old.names != own.names);
+            has_grown
+                || is_renamed
+                || !own.can_match(expected)
+                || !(is_arranged || is_listed || own.has_bytes_of(expected))
         })
     }
 }
@@ -344,16 +300,16 @@ impl KeyColumns {
     }
 
     /// Returns the columns of a composite key whose bytes don't name them.
-    pub fn order(&self) -> Option<&[String]> {
+    pub(super) fn order(&self) -> Option<&[String]> {
         (self.names.len() > 1 && self.form != Form::Object).then_some(&self.names)
     }
 
     /// Returns its columns, unless a key may have further values.
-    fn all_names(&self) -> Option<&[String]> {
+    pub(super) fn all_names(&self) -> Option<&[String]> {
         (!self.is_presumed && self.form != Form::Beginning).then_some(&self.names)
     }
 
-    pub fn is_single(&self) -> bool {
+    fn is_single(&self) -> bool {
         self.names.len() == 1 && self.form != Form::Beginning
     }
 
@@ -397,20 +353,42 @@ impl KeyColumns {
     }
 }
 
-struct Pipelines<'a> {
+pub(super) struct Pipelines<'a> {
     own: (&'a PipelineSpec, &'a Facts),
-    foreign: &'a [&'a PipelineSpec],
+    foreign: Vec<&'a PipelineSpec>,
 }
 
 /// A part as its file has it.
-struct Writer<'a> {
-    part: StageDefinition,
+pub(super) struct Writer<'a> {
+    pub(super) part: StageDefinition,
     spec: &'a PipelineSpec,
-    facts: &'a Facts,
+    pub(super) facts: &'a Facts,
 }
 
 impl<'a> Pipelines<'a> {
-    fn writers(&self, topic: &str) -> Vec<Writer<'a>> {
+    /// `others` may include the applied version of the pipeline.
+    pub(super) fn new(spec: &'a PipelineSpec, facts: &'a Facts, others: &'a [PipelineSpec]) -> Self {
+        Self { own: (spec, facts), foreign: others.iter().filter(|other| other.name != spec.name).collect() }
+    }
+
+    /// Returns what the deleted writers of a topic have left there.
+    pub(super) fn former(&self, topic: &str) -> Option<&'a FormerOutput> {
+        self.own.0.former_outputs.get(topic)
+    }
+
+    /// Returns the table of a part's lookup, and the key that its records have there.
+    pub(super) fn lookup_of<'p>(
+        &self,
+        part: &'p StageDefinition,
+    ) -> Option<(&'p String, Option<KeyColumns>)> {
+        let (spec, facts) = self.own;
+        let mut plugins = facts.descriptions.get(&part.name)?.iter().enumerate();
+        let (at, name) = plugins.find_map(|(at, plugin)| Some((at, plugin.looks_up.as_ref()?)))?;
+        let topic = &part.tables.iter().find(|table| table.name == *name)?.topic;
+        Some((topic, self.key_behind(&Writer { part: part.clone(), spec, facts }, at, 0)))
+    }
+
+    pub(super) fn writers(&self, topic: &str) -> Vec<Writer<'a>> {
         let of = |parts: &[StageDefinition], spec: &'a PipelineSpec, facts: &'a Facts| {
             let parts = parts.iter().filter(|part| writes(part, topic));
             Vec::from_iter(parts.map(|part| Writer { part: part.clone(), spec, facts }))
@@ -430,7 +408,7 @@ impl<'a> Pipelines<'a> {
     fn key_of_some_rows(&self, topic: &str) -> Option<KeyColumns> {
         let writers = self.writers(topic);
         if writers.is_empty() {
-            return self.own.0.former_keys.get(topic).cloned();
+            return self.former(topic)?.key.clone().filter(KeyColumns::is_single);
         }
         let keys = writers.iter().filter_map(|writer| self.key_behind(writer, writer.part.plugins.len(), 0));
         // A reader of plain keys finds objects, too.
@@ -440,8 +418,12 @@ impl<'a> Pipelines<'a> {
             .min_by_key(|key| key.form)
     }
 
-    fn key_of(&self, topic: &str, steps: usize) -> Option<KeyColumns> {
+    pub(super) fn key_of(&self, topic: &str, steps: usize) -> Option<KeyColumns> {
         let writers = self.writers(topic);
+        // In the first edition, a producer may have taken the topic over with other keys.
+        if writers.is_empty() && self.own.0.edition > 1 {
+            return self.former(topic)?.key.clone().filter(|key| !key.is_single());
+        }
         // Branches that meet again and again would multiply the ways.
         let steps = if writers.len() > 1 { steps + STEPS_MAX / 4 } else { steps };
         let mut keys = writers.iter().map(|writer| self.key_behind(writer, writer.part.plugins.len(), steps));

@@ -12,6 +12,7 @@ use super::super::spec::{PipelineSpec, PluginUse, StageDefinition};
 use super::changed_keys::joins_with_other_keys;
 use super::facts::{TopicConfig, of_cluster};
 use super::planner::decide;
+use super::readers::check_readers;
 use super::spreading::reordered_since;
 use super::{PartPlan, Plan};
 use crate::stage::Deletes;
@@ -69,7 +70,15 @@ pub fn outdated_stages(mut all: Vec<PipelineSpec>, config_of: TopicConfig<'_>) -
         }
     }
     for spec in &all {
-        for join in joins_with_other_keys(spec, &spec.with_neighbours(&all)) {
+        let others = spec.with_neighbours(&all);
+        if let Some(plan) = spec.plan.as_ref().filter(|_| spec.edition > 1) {
+            let mut problems = Problems::new("");
+            check_readers(&spec.unsplit(), &plan.facts, &others, &mut problems);
+            for error in &problems.list {
+                stop_at(spec, error, found.entry(spec.name.clone()).or_default());
+            }
+        }
+        for join in joins_with_other_keys(spec, &others) {
             let message = "the key of one of its inputs has other columns now, or another writer, so it could pair the wrong rows: apply \
                            its file again, on workers with --replace";
             let outdated = Outdated { message: message.to_owned(), stops: true };
