@@ -23,7 +23,7 @@ def write_by(node, name, by, edition):
     """Applies the writer, and waits until its table has the totals of all sales."""
     expected = Counter()
     for sale in SALES.values():
-        expected[tuple(sale[field] for field in by)] += sale["total"]
+        expected[tuple(sale.get(field) for field in by)] += sale["total"]
 
     def found():
         values = rows(node, f"{name}.totals").values()
@@ -215,6 +215,30 @@ def test_a_new_reader_knows_the_columns_of_a_deleted_writer(node):
 
 
 @not_in_gate
+def test_a_join_of_a_deleted_writers_table_keeps_its_key_for_its_readers(node):
+    for edition in (1, 2):
+        name = f"orphan{edition}"
+        write_by(node, name, KEY, edition)
+        stages = {"own": totals(KEY[::-1]), "both": join("totals", "own"), "all": join("both", "own")}
+        apply(node, name, stages, {"@totals": TABLE}, edition=edition)
+        node.delete_beside(f"{name}_writer")
+        stages["again"] = join("both", "own")
+        for _ in range(2):
+            apply(node, name, stages, {"@totals": TABLE}, edition=edition)
+        expected = sorted([total] * 3 for total in sums(SALES).values())
+
+        def found(topic):
+            return sorted(
+                [of["a"]["a"]["total"], of["a"]["b"]["total"], of["b"]["total"]] for of in rows(node, topic).values()
+            )
+
+        for stage in ("all", "again"):
+            until_equal(lambda of=f"{name}.{stage}": found(of), expected, stage)
+        assert "has other columns now" not in node.attempt("status").stdout
+        node.run("pipeline", "delete", name)
+
+
+@not_in_gate
 def test_edition_2_pairs_no_column_with_another_one_than_its_namesake(node):
     unclear, topics = ["day", "store"], {"@later": TABLE, "@totals": TABLE}
     for name, reader, reason in (
@@ -243,11 +267,12 @@ def test_readers_stop_if_a_column_is_replaced_in_edition_2(node):
 
     def stopped():
         all_stages = json.loads(node.attempt("status", "--json").stdout)["stages"]
-        return {of["stage"].split(".")[0] for of in all_stages if "has other columns now" in (of["reason"] or "")}
+        return {of["stage"].split(".")[0] for of in all_stages if "has other columns now" in of.get("reason", "")}
 
     until_equal(stopped, set(stages), "both readers have stopped")
-    equal([[], []], [node.records(f"other.{stage}") for stage in stages])
     node.delete_beside("other_writer")
+    assert "has other columns now" in node.attempt("status").stdout
+    equal([[], []], [node.records(f"other.{stage}") for stage in stages])
     node.run("pipeline", "delete", "other")
 
 

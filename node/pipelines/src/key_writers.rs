@@ -8,6 +8,7 @@ use crate::backend::Snapshot;
 use crate::error::PipelineError;
 use crate::pipelines::Pipelines;
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
+use crate::stored::history::History;
 use crate::stored::rebuilds::Rebuild;
 use crate::stored::{applied_specs, read_document};
 
@@ -42,6 +43,10 @@ impl Pipelines {
         all.extend(after.cloned());
         // The order decides between several writers of a table.
         all.sort_by(|one, other| one.name.cmp(&other.name));
+        let former_outputs = History::former_outputs(&snapshot, []);
+        for spec in &mut all {
+            spec.former_outputs = former_outputs.clone();
+        }
         let mut told = Vec::new();
         for reader in all.iter().filter(|reader| reader.name != writer) {
             let Some((document, of_reader)) = document_with_writers(&snapshot, reader, &all)? else {

@@ -121,17 +121,14 @@ impl Checker {
 
     /// Adds the pipelines of other workers, and the traces of earlier writers. The file may remove a writer that still runs.
     fn add_other_writers(&self, written: &mut PipelineSpec, snapshot: &Snapshot) {
-        let mut former = History::former_outputs(snapshot);
+        let all = applied_specs(snapshot);
+        let applied = all.iter().filter(|own| own.name == written.name);
+        let mut further = Vec::from_iter(applied.flat_map(|own| outputs_of(own, &all)));
         if let Some(neighbours) = self.node.topics.neighbours() {
             written.neighbours = Some(neighbours.pipelines.clone());
-            former.extend(neighbours.former_outputs.iter().cloned());
+            further.extend(neighbours.former_outputs.iter().cloned());
         }
-        let all = applied_specs(snapshot);
-        former
-            .extend(all.iter().filter(|own| own.name == written.name).flat_map(|own| outputs_of(own, &all)));
-        for (topic, output) in former {
-            written.former_outputs.entry(topic).or_default().add(output);
-        }
+        written.former_outputs = History::former_outputs(snapshot, further);
     }
 }
 

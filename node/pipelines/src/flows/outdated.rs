@@ -35,7 +35,10 @@ impl NodeFlows {
         let has_news = known.neighbours.as_ref().map(Arc::as_ptr) != neighbours.as_ref().map(Arc::as_ptr);
         if known.version != version || has_news || now > known.since + AGE_MAX {
             let mut all = all.to_vec();
+            let further = neighbours.iter().flat_map(|neighbours| neighbours.former_outputs.iter().cloned());
+            let former_outputs = History::former_outputs(snapshot, further);
             for own in &mut all {
+                own.former_outputs = Arc::clone(&former_outputs);
                 own.neighbours = neighbours.as_ref().map(|neighbours| neighbours.pipelines.clone());
             }
             let stages = outdated_stages(all, &|topic, key| self.topics.config(topic, key));

@@ -89,12 +89,12 @@ impl KafkaBackend {
             read.map_err(|error| format!("can't read the pipelines of other workers: {error}"))?;
         let problem = self.why_incomplete(&unread).await;
         let pipelines: Arc<[PipelineSpec]> = stored.values().filter_map(|other| other.spec.clone()).collect();
+        let former_outputs = stored.values().flat_map(|other| History::traces(&other.snapshot())).collect();
+        let neighbours = Neighbours { pipelines, former_outputs };
         if self.neighbourhood.has_tasks.load(Ordering::Relaxed) {
-            self.learn_from(&pipelines).await?;
+            self.learn_from(&neighbours).await?;
         }
-        let former_outputs =
-            stored.values().flat_map(|other| History::former_outputs(&other.snapshot())).collect();
-        *self.neighbourhood.known.lock() = Some(Arc::new(Neighbours { pipelines, former_outputs }));
+        *self.neighbourhood.known.lock() = Some(Arc::new(neighbours));
         *self.neighbourhood.problem.lock() = problem;
         Ok(stored.clone())
     }
@@ -139,10 +139,11 @@ impl KafkaBackend {
         }
     }
 
-    async fn learn_from(&self, others: &[PipelineSpec]) -> Result<(), String> {
+    async fn learn_from(&self, neighbours: &Neighbours) -> Result<(), String> {
         let snapshot = self.snapshot();
-        let Some(own) = find_spec(&snapshot, &self.pipeline) else { return Ok(()) };
-        let all = Vec::from_iter(others.iter().chain([&own]).cloned());
+        let Some(mut own) = find_spec(&snapshot, &self.pipeline) else { return Ok(()) };
+        own.former_outputs = History::former_outputs(&snapshot, neighbours.former_outputs.iter().cloned());
+        let all = Vec::from_iter(neighbours.pipelines.iter().chain([&own]).cloned());
         let learned = document_with_writers(&snapshot, &own, &all).map_err(|error| error.to_string())?;
         let Some((document, basis)) = learned else { return Ok(()) };
         match self.put(PIPELINE, &own.name, document.to_bytes(), Some(basis.replaces)).await {

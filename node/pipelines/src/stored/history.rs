@@ -2,6 +2,7 @@
 //! document: a later file may continue their work, or repeat it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use millstream_api::graph::NodeKind;
 use millstream_runtime::partitioner::Partitioner;
@@ -83,8 +84,23 @@ impl History {
         all
     }
 
-    /// Returns the traces that the earlier versions of each pipeline have left, with the names of their topics.
-    pub(crate) fn former_outputs(snapshot: &Snapshot) -> Vec<(String, FormerOutput)> {
+    /// Returns the traces of all earlier writers by topic, with `further` ones that these documents lack.
+    pub(crate) fn former_outputs(
+        snapshot: &Snapshot,
+        further: impl IntoIterator<Item = (String, FormerOutput)>,
+    ) -> Arc<BTreeMap<String, FormerOutput>> {
+        let mut traces = Self::traces(snapshot);
+        traces.extend(further);
+        traces.sort_by_key(|(_, output)| output.ended_ms);
+        let mut all = BTreeMap::<_, FormerOutput>::new();
+        for (topic, output) in traces {
+            all.entry(topic).or_default().add(output);
+        }
+        Arc::new(all)
+    }
+
+    /// Returns those that each pipeline has left, with the names of their topics.
+    pub(crate) fn traces(snapshot: &Snapshot) -> Vec<(String, FormerOutput)> {
         let topics = snapshot.topics();
         let names = BTreeMap::from_iter(topics.iter().map(|topic| (topic.id.to_string(), topic.name)));
         let histories =
@@ -132,10 +148,11 @@ pub(crate) async fn remember_parts(
     let all = applied_specs(&snapshot);
     let next = after.map(|after| outputs_of(after, &all)).unwrap_or_default();
     let mut outputs = outputs_of(before, &all);
-    outputs.retain(|topic, output| next.get(topic) != Some(output) && *output != FormerOutput::default());
+    outputs.retain(|topic, output| next.get(topic) != Some(output));
     let add = |history: &mut History| {
-        for (topic, output) in outputs {
+        for (topic, mut output) in outputs {
             let Some(topic) = snapshot.topic(&topic) else { continue };
+            output.ended_ms = now_ms;
             history.outputs.entry(topic.id.to_string()).or_default().add(output);
         }
         history.parts.retain(|part| !ended.iter().any(|other| is_same(part, other)));

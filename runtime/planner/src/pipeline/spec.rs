@@ -108,7 +108,7 @@ pub struct PipelineSpec {
     /// Set likewise to the parts that keep [`Rules::Legacy`](super::plan::Rules::Legacy).
     pub legacy_parts: Vec<String>,
     /// Set likewise to what earlier writers have left, by topic.
-    pub former_outputs: BTreeMap<String, super::plan::FormerOutput>,
+    pub former_outputs: Arc<BTreeMap<String, super::plan::FormerOutput>>,
     /// Set likewise on workers, to the pipelines of other workers.
     pub neighbours: Option<Arc<[Self]>>,
     pub functions: Vec<FunctionSpec>,
@@ -142,7 +142,7 @@ impl PipelineSpec {
             may_extend_states: false,
             amendable_queries: Vec::new(),
             legacy_parts: Vec::new(),
-            former_outputs: BTreeMap::new(),
+            former_outputs: Arc::default(),
             neighbours: None,
             functions: Vec::new(),
             schemas: Vec::new(),

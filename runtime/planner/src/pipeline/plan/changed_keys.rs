@@ -54,7 +54,7 @@ pub fn with_key_writers(spec: &PipelineSpec, all: &[PipelineSpec]) -> Option<Pla
         let mut names = KeyNames { writer: now.writer.clone().or(planned.writer.clone()), ..planned.clone() };
         // Otherwise the lookup stops. A restart would look its backlog up before a build has written the new rows.
         if planned.columns.is_empty() || now.columns.is_empty() || is_alike(&now, &planned, spec.edition) {
-            (names.columns, names.record_width) = (now.columns, now.record_width);
+            (names.columns, names.record_width) = (now.columns, now.record_width.or(planned.record_width));
         }
         if names != planned {
             learned.facts.lookup_keys.insert(part, names);

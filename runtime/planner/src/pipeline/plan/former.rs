@@ -18,15 +18,19 @@ pub struct FormerOutput {
     pub(super) key: Option<KeyColumns>,
     /// The columns of all their composite keys.
     orders: BTreeSet<Vec<String>>,
-    /// True if the last one has [computed](is_computed) its rows.
+    /// True if one of them has [computed](is_computed) its rows.
     pub(super) is_computed: bool,
+    /// The time at which the last one has ended.
+    pub ended_ms: i64,
 }
 
 impl FormerOutput {
     pub fn add(&mut self, later: Self) {
-        self.key = later.key.or(self.key.take());
+        // Each row shows if it has a key of one column, so that stays true beside other keys.
+        self.key = later.key.or(self.key.take().filter(KeyColumns::is_single));
         self.orders.extend(later.orders);
-        self.is_computed = later.is_computed;
+        self.is_computed |= later.is_computed;
+        self.ended_ms = later.ended_ms;
     }
 }
 
@@ -39,7 +43,10 @@ pub fn outputs_of(spec: &PipelineSpec, all: &[PipelineSpec]) -> BTreeMap<String,
     let of_topic = |topic: &String| {
         let key = pipelines.key_of(topic, 0);
         let orders = key.iter().filter_map(|key| Some(key.order()?.to_vec())).collect();
-        (topic.clone(), FormerOutput { key, orders, is_computed: is_computed(&pipelines, topic) })
+        (
+            topic.clone(),
+            FormerOutput { key, orders, is_computed: is_computed(&pipelines, topic), ended_ms: i64::MAX },
+        )
     };
     unsplit.stages.iter().flat_map(|part| &part.to).map(|(topic, _)| of_topic(topic)).collect()
 }

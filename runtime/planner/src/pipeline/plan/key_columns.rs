@@ -74,16 +74,10 @@ pub(super) fn join_keys(
     others: &[PipelineSpec],
     problems: &mut Problems,
 ) -> BTreeMap<String, JoinKey> {
-    let applied = others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
     let pipelines = Pipelines::new(spec, facts, others);
     let mut keys = BTreeMap::new();
     for part in spec.stages.iter().filter(|part| !facts.rules_of(&part.name).is_legacy()) {
-        // A topic keeps its rows when its writer is deleted.
-        let before = applied.and_then(|plan| plan.facts.join_keys.get(&part.name));
-        let of_topic = |topic: &String| {
-            let planned = before.filter(|_| pipelines.writers(topic).is_empty());
-            planned.and_then(|key| key.topics.get(topic).cloned()).or_else(|| pipelines.key_of(topic, 0))
-        };
+        let of_topic = |topic: &String| pipelines.key_for_join(&part.name, topic, 0);
         let of_some_rows = |topic: &String| of_topic(topic).or_else(|| pipelines.key_of_some_rows(topic));
         let key = JoinKey::of(part, spec, facts, of_some_rows).filter(JoinKey::has_field);
         let Some(key) = key.or_else(|| JoinKey::of(part, spec, facts, of_topic)) else { continue };
@@ -118,7 +112,6 @@ pub(super) fn lookup_keys(
     facts: &Facts,
     others: &[PipelineSpec],
 ) -> BTreeMap<String, KeyNames> {
-    let applied = others.iter().find(|other| other.name == spec.name).and_then(|other| other.plan.as_ref());
     let pipelines = Pipelines::new(spec, facts, others);
     let of_part = |part: &StageDefinition| {
         let (topic, record) = pipelines.lookup_of(part)?;
@@ -128,9 +121,11 @@ pub(super) fn lookup_keys(
                 .unwrap_or_default()
         };
         // A topic keeps its rows when its writer is deleted.
-        let before = applied.and_then(|plan| plan.facts.lookup_keys.get(&part.name));
+        let before = pipelines.applied.and_then(|facts| facts.lookup_keys.get(&part.name));
         let of_table = pipelines.key_of(topic, 0);
-        let (table, writer, columns) = match before.filter(|_| pipelines.writers(topic).is_empty()) {
+        let (table, writer, columns) = match before
+            .filter(|_| of_table.is_none() && pipelines.writers(topic).is_empty())
+        {
             Some(before) => (before.table.clone(), before.writer.clone(), before.columns.clone()),
             None => {
                 let columns = of_table.as_ref().and_then(KeyColumns::all_names).unwrap_or_default();
@@ -309,7 +304,7 @@ impl KeyColumns {
         (!self.is_presumed && self.form != Form::Beginning).then_some(&self.names)
     }
 
-    fn is_single(&self) -> bool {
+    pub(super) fn is_single(&self) -> bool {
         self.names.len() == 1 && self.form != Form::Beginning
     }
 
@@ -356,6 +351,8 @@ impl KeyColumns {
 pub(super) struct Pipelines<'a> {
     own: (&'a PipelineSpec, &'a Facts),
     foreign: Vec<&'a PipelineSpec>,
+    /// Those of the own pipeline's applied version.
+    applied: Option<&'a Facts>,
 }
 
 /// A part as its file has it.
@@ -368,10 +365,29 @@ pub(super) struct Writer<'a> {
 impl<'a> Pipelines<'a> {
     /// `others` may include the applied version of the pipeline.
     pub(super) fn new(spec: &'a PipelineSpec, facts: &'a Facts, others: &'a [PipelineSpec]) -> Self {
-        Self { own: (spec, facts), foreign: others.iter().filter(|other| other.name != spec.name).collect() }
+        let (applied, foreign): (Vec<_>, _) = others.iter().partition(|other| other.name == spec.name);
+        let applied = applied.first().and_then(|applied| Some(&applied.plan.as_ref()?.facts));
+        Self { own: (spec, facts), foreign, applied }
     }
 
-    /// Returns what the deleted writers of a topic have left there.
+    /// Returns the key of an input of an own join. A topic keeps its rows when its writer is deleted.
+    fn key_for_join(&self, join: &str, topic: &str, steps: usize) -> Option<KeyColumns> {
+        let planned = || self.applied?.join_keys.get(join)?.topics.get(topic).cloned();
+        self.key_of(topic, steps).or_else(|| planned().filter(|_| self.writers(topic).is_empty()))
+    }
+
+    /// Returns the keys of a join's inputs. An applied join writes a composite key as it was planned.
+    fn join_key(&self, Writer { part, spec, facts }: &Writer<'_>, steps: usize) -> Option<JoinKey> {
+        let is_composite = |key: &&JoinKey| key.common.as_ref().is_some_and(|common| !common.is_single());
+        let of_input = |input: &String| match spec.name == self.own.0.name {
+            true => self.key_for_join(&part.name, input, steps + 1),
+            false => self.key_of(input, steps + 1),
+        };
+        let planned = facts.join_keys.get(&part.name).filter(is_composite).cloned();
+        planned.or_else(|| JoinKey::of(part, spec, facts, of_input))
+    }
+
+    /// Returns what the earlier writers of a topic have left there.
     pub(super) fn former(&self, topic: &str) -> Option<&'a FormerOutput> {
         self.own.0.former_outputs.get(topic)
     }
@@ -477,13 +493,13 @@ impl<'a> Pipelines<'a> {
                 Some(KeyColumns { has_scalars: true, is_presumed: name.is_empty(), ..key })
             }
             Groups::Tables { everywhere: None } => {
-                Some(JoinKey::of(part, spec, facts, of_input)?.common?.shuffled_in(spec))
+                Some(self.join_key(writer, steps)?.common?.shuffled_in(spec))
             }
             Groups::Tables { everywhere: Some(referenced) } => {
                 of_input(&part.from.iter().find(|(input, _)| input != referenced)?.0)
             }
             Groups::Key if plugin.joins => {
-                let JoinKey { common, knows_all, .. } = JoinKey::of(part, spec, facts, of_input)?;
+                let JoinKey { common, knows_all, .. } = self.join_key(writer, steps)?;
                 // A record without a partner may keep the key that its producer has written.
                 let common = common.filter(|common| knows_all || common.names.len() > 1)?;
                 Some(KeyColumns { form: common.form.max(Form::Array), ..common }.shuffled_in(spec))

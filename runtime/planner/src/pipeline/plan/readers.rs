@@ -57,11 +57,10 @@ fn unaccepted_versions(part: &StageDefinition, facts: &Facts, topic: &String) ->
 pub(super) fn is_computed(pipelines: &Pipelines<'_>, topic: &str) -> bool {
     let (mut open, mut seen) = (vec![topic.to_owned()], BTreeSet::new());
     while let Some(topic) = open.pop() {
-        let writers = pipelines.writers(&topic);
-        if writers.is_empty() && pipelines.former(&topic).is_some_and(|former| former.is_computed) {
+        if pipelines.former(&topic).is_some_and(|former| former.is_computed) {
             return true;
         }
-        for writer in writers {
+        for writer in pipelines.writers(&topic) {
             match computes_rows(&writer) {
                 Some(true) => return true,
                 Some(false) => {}

@@ -59,8 +59,8 @@ impl PipelineSpec {
     /// Returns the pipeline with its stages as they are written.
     #[must_use]
     pub fn unsplit(&self) -> Self {
-        parse_with(&self.file, &self.text, yaml_options(), 2, Planning::Unsplit)
-            .unwrap_or_else(|_| self.clone())
+        let unsplit = parse_with(&self.file, &self.text, yaml_options(), 2, Planning::Unsplit);
+        Self { former_outputs: self.former_outputs.clone(), ..unsplit.unwrap_or_else(|_| self.clone()) }
     }
 
     pub fn with_plan(&self, plan: &Plan) -> Result<Self, Vec<Problem>> {
