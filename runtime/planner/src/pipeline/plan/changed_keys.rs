@@ -51,9 +51,11 @@ pub fn with_key_writers(spec: &PipelineSpec, all: &[PipelineSpec]) -> Option<Pla
     }
     for (part, now) in lookups {
         let planned = plan.facts.lookup_keys.get(&part).cloned().unwrap_or_default();
-        let mut names = KeyNames { writer: now.writer.clone().or(planned.writer.clone()), ..planned.clone() };
+        let mut names = planned.clone();
         // Otherwise the lookup stops. A restart would look its backlog up before a build has written the new rows.
         if planned.columns.is_empty() || now.columns.is_empty() || is_alike(&now, &planned, spec.edition) {
+            // The keys of one column that a deleted writer has left keep their type.
+            names.writer = now.writer.or(names.writer).filter(|_| now.columns.len() <= 1);
             (names.columns, names.record_width) = (now.columns, now.record_width.or(planned.record_width));
         }
         if names != planned {
