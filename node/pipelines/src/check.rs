@@ -13,6 +13,7 @@ mod earlier_drops;
 mod feeds;
 pub(crate) mod known_topics;
 mod later_readers;
+mod left_rows;
 mod legacy;
 pub(crate) mod level;
 pub(crate) mod losses;
@@ -191,6 +192,7 @@ impl Checker {
                 }
             }
             warnings.extend(check_duplicates(&self.node, &spec, document).await);
+            warnings.extend(left_rows::check(&self.node, &spec, document).await);
             for (warning, is_harm) in warnings {
                 if is_harm {
                     checked.harms.push(problems.len());

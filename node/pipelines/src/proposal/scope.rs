@@ -14,7 +14,7 @@ use crate::stored::document::PipelineDocument;
 use crate::stored::history::History;
 use crate::stored::parts::{Flow, Part};
 use crate::stored::read_document;
-use crate::stored::works::{has_state, stages_of, work_of, writes_rows};
+use crate::stored::works::{follows_from_tables, has_state, reads_rows, stages_of, work_of, writes_rows};
 
 /// The parts with which a build begins. Those that depend on them follow.
 pub(crate) enum Seeds {
@@ -95,8 +95,7 @@ impl Change {
     }
 
     pub(crate) fn reads_rows(&self, part: &Part) -> bool {
-        let mut first = stages_of(&self.new.spec, &part.name).filter(|stage| stage.shuffle_input().is_none());
-        first.all(StageDefinition::reads_rows)
+        reads_rows(&self.new.spec, part)
     }
 
     /// True if all stages compute the same in both versions.
@@ -167,18 +166,10 @@ impl Change {
         found.map(|part| part.name.clone()).collect()
     }
 
-    /// Returns the changed parts whose results follow from tables. A query that keeps its states writes its rows again by
-    /// itself.
+    /// Returns the changed parts whose results follow from tables.
     pub(crate) fn changed_tables(&self) -> BTreeSet<String> {
-        let found = self.continued().filter(|part| {
-            self.is_changed(part) && self.reads_rows(part) && !part.is_query_with_state() && {
-                let plan = self.new.spec.plan.as_ref();
-                part.to.iter().any(|topic| {
-                    self.writes_rows(part, topic)
-                        || plan.is_some_and(|plan| plan.kind_of(topic) == Some("table"))
-                })
-            }
-        });
+        let follows = |part: &&Part| follows_from_tables(&self.all, &self.new.spec, part);
+        let found = self.continued().filter(|part| self.is_changed(part)).filter(follows);
         found.map(|part| part.name.clone()).collect()
     }
 

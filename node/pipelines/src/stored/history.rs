@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::backend::{DocumentError, Documents, Snapshot};
 use crate::error::PipelineError;
-use crate::stored::applied_specs;
 use crate::stored::parts::{Ending, Part};
+use crate::stored::works::written_work;
+use crate::stored::{applied_specs, read_document};
 
 /// The kind of the document. It has the name of the pipeline.
 pub(crate) const HISTORY: &str = "pipeline-history";
@@ -142,8 +143,10 @@ pub(crate) async fn remember_parts(
     let mut ended = Part::all_of(before);
     ended.retain(|part| part.kind != NodeKind::View && !staying.iter().any(|other| is_same(part, other)));
     let snapshot = documents.snapshot();
+    let document = read_document(&snapshot, &before.name).ok();
     for part in &mut ended {
-        part.ending = Some(Ending::of(part, &snapshot, now_ms));
+        let work = document.as_ref().map(|(document, _)| written_work(document, before, part));
+        part.ending = Some(Ending { work, ..Ending::of(part, &snapshot, now_ms) });
     }
     let all = applied_specs(&snapshot);
     let next = after.map(|after| outputs_of(after, &all)).unwrap_or_default();

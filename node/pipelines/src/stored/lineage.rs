@@ -160,6 +160,7 @@ impl Ending {
     pub(crate) fn of(part: &Part, snapshot: &Snapshot, time_ms: i64) -> Self {
         Self {
             time_ms,
+            work: None,
             stores: part.stored_names().iter().flat_map(|name| store_ids(snapshot, name)).collect(),
         }
     }

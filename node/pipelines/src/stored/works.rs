@@ -64,6 +64,30 @@ pub(crate) fn work_of_all(document: &PipelineDocument, spec: &PipelineSpec) -> S
     crate::hex::encode(Sha256::digest(all.to_string()))
 }
 
+/// Returns a hash of what the file says about a part's work. Unlike [`work_of`], it does not depend on other pipelines.
+pub(crate) fn written_work(document: &PipelineDocument, spec: &PipelineSpec, part: &Part) -> String {
+    let written = spec.unsplit();
+    let settings = stages_of(&written, &part.name).map(|of| (&of.by, of.sql.as_ref().map(|sql| &sql.text)));
+    let work = json!([work_of(document, &written, part), Vec::from_iter(settings)]);
+    crate::hex::encode(Sha256::digest(work.to_string()))
+}
+
+pub(crate) fn reads_rows(spec: &PipelineSpec, part: &Part) -> bool {
+    stages_of(spec, &part.name)
+        .filter(|stage| stage.shuffle_input().is_none())
+        .all(StageDefinition::reads_rows)
+}
+
+/// True if a part makes a table of tables, so that an edit needs a build. A query that keeps its states writes its rows again
+/// by itself.
+pub(crate) fn follows_from_tables(specs: &[PipelineSpec], spec: &PipelineSpec, part: &Part) -> bool {
+    let is_table = |topic: &String| {
+        writes_rows(specs, spec, part, topic)
+            || spec.plan.as_ref().is_some_and(|plan| plan.kind_of(topic) == Some("table"))
+    };
+    reads_rows(spec, part) && !part.is_query_with_state() && part.to.iter().any(is_table)
+}
+
 /// True if a plugin of a part has a state of its own, or if the host remembers its keys.
 pub(crate) fn has_state(spec: &PipelineSpec, part: &Part) -> bool {
     stages_of(spec, &part.name).any(|stage| {
