@@ -340,7 +340,7 @@ def test_a_table_does_not_mix_the_rows_of_a_removed_stage_with_new_ones(node):
     def needs_force(edited):
         done = node.attempt("plan", "--json", node.write(edited))
         is_forced = json.loads(done.stdout)["pipelines"][0]["needs_force"]
-        assert "would mix the rows of both" in done.stdout or not is_forced, done
+        assert "table would be wrong" in done.stdout or not is_forced, done
         return is_forced
 
     node.apply(file(0))

@@ -5,6 +5,7 @@
 use millstream_api::graph::NodeKind;
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
 
+use crate::backend::Snapshot;
 use crate::client_ids::RESET_CLIENT_ID;
 use crate::dependencies::Dependencies;
 use crate::offsets::has_records;
@@ -24,51 +25,64 @@ pub(super) async fn check(
     let snapshot = &node.snapshot();
     let (all, history) = (node.flows.pipelines(snapshot), History::of_all(snapshot));
     let (parts, applied) = (Part::all_of(spec), Part::applied(snapshot));
-    let is_removed = |old: &&Part| {
-        let mut staying = parts.iter().chain(applied.iter().filter(|other| other.pipeline != spec.name));
-        old.kind == NodeKind::Stage && staying.all(|other| other.stored_as != old.stored_as)
-    };
+    let staying =
+        Vec::from_iter(parts.iter().chain(applied.iter().filter(|other| other.pipeline != spec.name)));
+    let known =
+        Vec::from_iter(applied.iter().chain(&history.parts).filter(|old| old.kind == NodeKind::Stage));
+    let cluster = node.cluster(RESET_CLIENT_ID);
     let mut warnings = Vec::new();
     for part in parts.iter().filter(|part| part.kind == NodeKind::Stage && !document.rebuilds(&part.name)) {
-        let is_same = |old: &&Part| old.stored_as == part.stored_as;
-        if applied.iter().any(|old| is_same(&old)) {
-            continue;
-        }
         let label = part.label_in(&spec.name);
-        let earlier =
-            history.parts.iter().filter(is_same).max_by_key(|old| old.ending.as_ref().map(|of| of.time_ms));
-        let found = if let Some(earlier) = earlier {
-            let work = earlier.ending.as_ref().and_then(|ending| ending.work.as_ref());
-            let is_edited = work.is_some_and(|work| *work != written_work(document, spec, part));
-            (is_edited && follows_from_tables(&all, spec, part)).then(|| {
-                let remedy = format!(
+        let mut warn = |message, remedy| {
+            warnings.push((warning_at(&spec.file, part.place, message, Some(remedy)), spec.edition > 1));
+        };
+        // The applied version has no ending.
+        let versions = known.iter().filter(|old| old.stored_as == part.stored_as);
+        let last = versions.max_by_key(|old| old.ending.as_ref().map_or(i64::MAX, |ending| ending.time_ms));
+        if let Some((last, work)) = last.and_then(|last| Some((last, last.ending.as_ref()?.work.as_ref()?)))
+            && *work != written_work(document, spec, part)
+            && follows_from_tables(&all, spec, part)
+            && has_records(
+                snapshot,
+                &cluster,
+                &Vec::from_iter(last.stores().into_iter().chain(last.to.clone())),
+            )
+            .await
+        {
+            warn(
+                format!(
+                    "{label} continues the work of a removed version with other settings, so its table would be wrong"
+                ),
+                format!(
                     "to compute its results again, run `millstream pipeline rebuild {}` afterwards",
                     spec.name
+                ),
+            );
+        }
+        for topic in part.to.iter().filter(|topic| last.is_none_or(|last| !last.to.contains(topic))) {
+            // Another check reports a stage that repeats the work of the removed one.
+            let has_left = |old: &&&Part| {
+                old.from != part.from
+                    && has_written(old, topic, snapshot)
+                    && !staying.iter().any(|now| now.stored_as == old.stored_as && now.to.contains(topic))
+            };
+            if let Some(old) = known.iter().find(has_left)
+                && writes_rows(&all, spec, part, topic)
+                && has_records(snapshot, &cluster, std::slice::from_ref(topic)).await
+            {
+                let old = old.label_in(&spec.name);
+                let message = format!(
+                    "{label} writes to {topic}, which keeps the rows of {old}, so that table would be wrong"
                 );
-                (
-                    format!("{label} continues the work of a removed version with other settings"),
-                    remedy,
-                    &earlier.to[..],
-                )
-            })
-        } else {
-            let mut removed = applied.iter().chain(&history.parts).filter(is_removed);
-            removed.find_map(|old| {
-                let is_shared =
-                    |topic: &&String| old.to.contains(topic) && writes_rows(&all, spec, part, topic);
-                // Another check reports a stage that repeats the work of the removed one.
-                let topic = part.to.iter().find(is_shared).filter(|_| old.from != part.from)?;
-                let message =
-                    format!("{label} writes to {topic}, as the removed {} did", old.label_in(&spec.name));
-                Some((message, "write to a new topic".to_owned(), std::slice::from_ref(topic)))
-            })
-        };
-        if let Some((message, remedy, outputs)) = found
-            && has_records(snapshot, &node.cluster(RESET_CLIENT_ID), outputs).await
-        {
-            let message = format!("{message}, so its table would mix the rows of both");
-            warnings.push((warning_at(&spec.file, part.place, message, Some(remedy)), spec.edition > 1));
+                warn(message, "write to a new topic".to_owned());
+            }
         }
     }
     warnings
+}
+
+/// False if the topic was created again after the part has ended.
+fn has_written(part: &Part, topic: &String, snapshot: &Snapshot) -> bool {
+    let id = snapshot.topic(topic).map(|topic| topic.id.to_string()).unwrap_or_default();
+    part.to.contains(topic) && part.ending.as_ref().is_none_or(|ending| ending.outputs.contains(&id))
 }

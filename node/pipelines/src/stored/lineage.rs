@@ -160,6 +160,7 @@ impl Ending {
     pub(crate) fn of(part: &Part, snapshot: &Snapshot, time_ms: i64) -> Self {
         Self {
             time_ms,
+            outputs: part.to.iter().filter_map(|to| Some(snapshot.topic(to)?.id.to_string())).collect(),
             work: None,
             stores: part.stored_names().iter().flat_map(|name| store_ids(snapshot, name)).collect(),
         }

@@ -107,6 +107,9 @@ pub(crate) struct Ending {
     pub(crate) time_ms: i64,
     /// The ids of its changelog and its repartition topic, if it had them.
     pub(crate) stores: Vec<String>,
+    /// The ids of its output topics, unless an older release has recorded it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) outputs: Vec<String>,
     /// Its [work](super::works::written_work), unless an older release has recorded it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) work: Option<String>,

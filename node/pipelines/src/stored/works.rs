@@ -36,9 +36,7 @@ pub(crate) fn work_of(document: &PipelineDocument, spec: &PipelineSpec, part: &P
     let mut work = vec![json!([part.from, part.to, part.tables])];
     for stage in stages_of(spec, &part.name) {
         work.push(json!(format!("{:?} {:?}", stage.time.field, stage.reading.stated)));
-        // An edition decides which keys are equal.
-        let compares = stage.repartition.is_some() || stage.descriptions().any(|of| of.groups.is_some());
-        if spec.edition > 1 && compares && stage.sql.is_none() {
+        if spec.edition > 1 && compares_keys(stage) {
             work.push(json!(spec.edition));
         }
         for used in &stage.plugins {
@@ -57,6 +55,11 @@ pub(crate) fn work_of(document: &PipelineDocument, spec: &PipelineSpec, part: &P
     Value::Array(work)
 }
 
+/// True if the edition decides which keys are equal for a stage.
+fn compares_keys(stage: &StageDefinition) -> bool {
+    stage.sql.is_none() && (stage.repartition.is_some() || stage.descriptions().any(|of| of.groups.is_some()))
+}
+
 /// Returns a hash of the work of all stages.
 pub(crate) fn work_of_all(document: &PipelineDocument, spec: &PipelineSpec) -> String {
     let stages = Part::all_of(spec).into_iter().filter(|part| part.kind == NodeKind::Stage);
@@ -67,8 +70,9 @@ pub(crate) fn work_of_all(document: &PipelineDocument, spec: &PipelineSpec) -> S
 /// Returns a hash of what the file says about a part's work. Unlike [`work_of`], it does not depend on other pipelines.
 pub(crate) fn written_work(document: &PipelineDocument, spec: &PipelineSpec, part: &Part) -> String {
     let written = spec.unsplit();
-    let settings = stages_of(&written, &part.name).map(|of| (&of.by, of.sql.as_ref().map(|sql| &sql.text)));
-    let work = json!([work_of(document, &written, part), Vec::from_iter(settings)]);
+    let settings = stages_of(&written, &part.name).map(|of| (&of.keys, of.sql.as_ref().map(|sql| &sql.text)));
+    let edition = stages_of(spec, &part.name).any(compares_keys).then_some(spec.edition);
+    let work = json!([work_of(document, &written, part), Vec::from_iter(settings), edition]);
     crate::hex::encode(Sha256::digest(work.to_string()))
 }
 

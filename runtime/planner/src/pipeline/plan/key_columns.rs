@@ -123,12 +123,16 @@ pub(super) fn lookup_keys(
         // A topic keeps its rows when its writer is deleted.
         let before = pipelines.applied.and_then(|facts| facts.lookup_keys.get(&part.name));
         let of_table = pipelines.key_of(topic, 0);
-        let (table, writer, columns) = match before
-            .filter(|_| of_table.is_none() && pipelines.writers(topic).is_empty())
-        {
+        let is_left = pipelines.writers(topic).is_empty();
+        let of_some_rows = pipelines.key_of_some_rows(topic);
+        // The last writer may have had another key than the lookup was planned with.
+        let is_last =
+            |before: &&KeyNames| of_table.is_none() && (of_some_rows.is_none() || before.columns.len() < 2);
+        let (table, writer, columns) = match before.filter(|before| is_left && is_last(before)) {
             Some(before) => (before.table.clone(), before.writer.clone(), before.columns.clone()),
             None => {
-                let columns = of_table.as_ref().and_then(KeyColumns::all_names).unwrap_or_default();
+                let whole = of_table.as_ref().or(of_some_rows.as_ref().filter(|_| is_left));
+                let columns = whole.and_then(KeyColumns::all_names).unwrap_or_default();
                 (names(of_table.clone()), of_table.as_ref().and_then(KeyColumns::writer), columns.to_vec())
             }
         };
@@ -139,7 +143,7 @@ pub(super) fn lookup_keys(
             Some(record) if table.is_empty() => record.names_for_objects(of_table),
             record => names(record),
         };
-        let writer = writer.or_else(|| pipelines.key_of_some_rows(topic)?.writer());
+        let writer = writer.or_else(|| of_some_rows?.writer());
         Some((part.name.clone(), KeyNames { record, table, writer, columns, record_width }))
             .filter(|(_, names)| *names != KeyNames::default())
     };

@@ -30,7 +30,7 @@ pub(super) fn check_readers(
                 part.name
             );
             let remedy = format!(
-                "look the present row up, or join the totals of windows; or take the timestamps as they are with \
+                "look the present row up, or join the totals of windows in another topic; or take the timestamps as they are with \
                  \"read: {read}\""
             );
             problems.doubt(spec.edition, *place, message, remedy);
