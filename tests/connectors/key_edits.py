@@ -349,12 +349,21 @@ def test_a_table_does_not_mix_the_rows_of_a_removed_stage_with_new_ones(node):
     heir = file(0)
     heir["stages"]["heir"] = heir["stages"].pop("totals") | {"from": "mixed.other"}
     assert needs_force(heir)
+    renamed = file(900)
+    renamed["stages"]["few"] = renamed["stages"].pop("some")
+    assert needs_force(renamed)
+    renamed["stages"]["few"]["was"] = "some"
+    assert not needs_force(renamed)
     node.run("pipeline", "delete", "mixed")
     edits = [file(0), file(900, edition=1), file(900), file(0, **{"from": "@other"})]
     equal([False, False, True, True], [needs_force(edit) for edit in edits])
     node.run("apply", "--force", node.write(file(900)))
     node.run("pipeline", "rebuild", "mixed")
     expect(900)
+    renamed = file(0)
+    renamed["stages"]["all"] = renamed["stages"].pop("some")
+    node.run("apply", "--force", node.write(renamed))
+    assert needs_force(file(900)), "the stage returns to a table that another one has written meanwhile"
     node.run("pipeline", "delete", "mixed")
 
 

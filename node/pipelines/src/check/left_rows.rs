@@ -36,9 +36,8 @@ pub(super) async fn check(
         let mut warn = |message, remedy| {
             warnings.push((warning_at(&spec.file, part.place, message, Some(remedy)), spec.edition > 1));
         };
-        // The applied version has no ending.
         let versions = known.iter().filter(|old| old.stored_as == part.stored_as);
-        let last = versions.max_by_key(|old| old.ending.as_ref().map_or(i64::MAX, |ending| ending.time_ms));
+        let last = versions.max_by_key(|old| end_of(old));
         if let Some((last, work)) = last.and_then(|last| Some((last, last.ending.as_ref()?.work.as_ref()?)))
             && *work != written_work(document, spec, part)
             && follows_from_tables(&all, spec, part)
@@ -54,15 +53,19 @@ pub(super) async fn check(
                     "{label} continues the work of a removed version with other settings, so its table would be wrong"
                 ),
                 format!(
-                    "to compute its results again, run `millstream pipeline rebuild {}` afterwards",
+                    "apply that version first, so that the edit is built. After this one, you must run `millstream pipeline \
+                     rebuild {}`",
                     spec.name
                 ),
             );
         }
-        for topic in part.to.iter().filter(|topic| last.is_none_or(|last| !last.to.contains(topic))) {
-            // Another check reports a stage that repeats the work of the removed one.
+        for topic in &part.to {
+            // It has accepted the rows of those that had left before its own end.
+            let accepted_ms = last.filter(|last| last.to.contains(topic)).map(|last| end_of(last));
+            // Another check reports a stage that only repeats the work of the removed one.
             let has_left = |old: &&&Part| {
-                old.from != part.from
+                (&old.from, &old.work) != (&part.from, &part.work)
+                    && accepted_ms < Some(end_of(old))
                     && has_written(old, topic, snapshot)
                     && !staying.iter().any(|now| now.stored_as == old.stored_as && now.to.contains(topic))
             };
@@ -70,15 +73,24 @@ pub(super) async fn check(
                 && writes_rows(&all, spec, part, topic)
                 && has_records(snapshot, &cluster, std::slice::from_ref(topic)).await
             {
+                let remedy = match old.from == part.from && last.is_none() {
+                    true => format!("add \"was: {}\", or write to a new topic", old.name_in(&spec.name)),
+                    false => "write to a new topic".to_owned(),
+                };
                 let old = old.label_in(&spec.name);
                 let message = format!(
                     "{label} writes to {topic}, which keeps the rows of {old}, so that table would be wrong"
                 );
-                warn(message, "write to a new topic".to_owned());
+                warn(message, remedy);
             }
         }
     }
     warnings
+}
+
+/// Returns the time at which a part has ended. An applied one comes last.
+fn end_of(part: &Part) -> i64 {
+    part.ending.as_ref().map_or(i64::MAX, |ending| ending.time_ms)
 }
 
 /// False if the topic was created again after the part has ended.
