@@ -25,6 +25,21 @@ const TIMING: Timing = Timing {
 };
 const SECOND: Duration = Duration::from_secs(1);
 
+/// To report a stack overflow, std lists all threads in one map behind one lock. These tests share a process, so that map would
+/// allocate depending on the threads that earlier simulations have left, and real threads would wait for simulated ones. std keeps
+/// no such map if the signals of an overflow are taken before `main`. A real fault still ends the process.
+#[used]
+#[unsafe(link_section = ".init_array")]
+static TAKE_SIGNALS: extern "C" fn() = {
+    extern "C" fn take() {
+        for signal in [libc::SIGSEGV, libc::SIGBUS] {
+            // SAFETY: this installs no code.
+            unsafe { libc::signal(signal, libc::SIG_IGN) };
+        }
+    }
+    take
+};
+
 fn outcomes<T: Ord + Send>(seeds: u64, test: impl Fn() -> T + Sync) -> BTreeSet<T> {
     (0..seeds).map(|seed| simulate(seed, TIMING, &test)).collect()
 }
