@@ -19,6 +19,13 @@ def writer(name, by, edition):
     return {"pipeline": f"{name}_writer", "edition": edition, "topics": topics, "stages": {"totals": stage}}
 
 
+def candidate(node, file):
+    """Writes a file under another name than the applied one, which workers would apply as soon as it changes."""
+    path = node.directory / "candidate.yaml"
+    path.write_text(json.dumps(file))
+    return str(path)
+
+
 def write_by(node, name, by, edition):
     """Applies the writer, and waits until its table has the totals of all sales."""
     expected = Counter()
@@ -38,7 +45,7 @@ def write_by(node, name, by, edition):
 def test_edition_2_refuses_another_order_of_the_columns(node):
     def refusal(by, edition=2):
         file = pipeline("moved", {"totals": totals(by)}, {"@totals": TABLE}, edition=edition)
-        done = node.attempt("validate", node.write(file))
+        done = node.attempt("validate", candidate(node, file))
         assert done.returncode == 0 or "has had the key (shop, day)" in done.stdout + done.stderr, done
         return done.returncode != 0
 
@@ -106,7 +113,7 @@ def test_a_pipeline_keeps_the_order_of_the_one_whose_topic_it_takes_over(node):
     node.delete_beside("heir_writer")
     apply(node, "heir", {"copy": {}}, {"@totals": TABLE}, edition=2)
     file = pipeline("heir", {"totals": totals(KEY[::-1])}, {"@totals": TABLE}, edition=2)
-    done = node.attempt("validate", node.write(file))
+    done = node.attempt("validate", candidate(node, file))
     assert done.returncode != 0 and "has had the key (shop, day)" in done.stdout + done.stderr, done
     node.run("pipeline", "delete", "heir")
 
@@ -192,7 +199,7 @@ def test_a_lookup_passes_the_keys_that_may_be_meant(node):
 
 
 def refusal_of(node, file):
-    done = node.attempt("validate", node.write(file))
+    done = node.attempt("validate", candidate(node, file))
     return done.stdout + done.stderr if done.returncode else ""
 
 
@@ -338,7 +345,7 @@ def test_a_table_does_not_mix_the_rows_of_a_removed_stage_with_new_ones(node):
         until_equal(found, dict(sums({n: of for n, of in SALES.items() if of["total"] >= least})), f"from {least}")
 
     def needs_force(edited):
-        done = node.attempt("plan", "--json", node.write(edited))
+        done = node.attempt("plan", "--json", candidate(node, edited))
         is_forced = json.loads(done.stdout)["pipelines"][0]["needs_force"]
         assert "table would be wrong" in done.stdout or not is_forced, done
         return is_forced
@@ -357,12 +364,12 @@ def test_a_table_does_not_mix_the_rows_of_a_removed_stage_with_new_ones(node):
     node.run("pipeline", "delete", "mixed")
     edits = [file(0), file(900, edition=1), file(900), file(0, **{"from": "@other"})]
     equal([False, False, True, True], [needs_force(edit) for edit in edits])
-    node.run("apply", "--force", node.write(file(900)))
+    node.run("apply", "--force", candidate(node, file(900)))
     node.run("pipeline", "rebuild", "mixed")
     expect(900)
     renamed = file(0)
     renamed["stages"]["all"] = renamed["stages"].pop("some")
-    node.run("apply", "--force", node.write(renamed))
+    node.run("apply", "--force", candidate(node, renamed))
     assert needs_force(file(900)), "the stage returns to a table that another one has written meanwhile"
     node.run("pipeline", "delete", "mixed")
 
