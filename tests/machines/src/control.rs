@@ -33,7 +33,7 @@ pub struct Summary {
 pub fn simulate<T: Send>(seed: u64, timing: Timing, test: impl FnOnce() -> T + Send) -> T {
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
-    crate::allocator::forget_visits();
+    crate::places::forget_visits();
     let mut kernel = Kernel::new(seed, timing);
     let machine = kernel.add_machine(1);
     let thread = kernel.add_thread(machine);
@@ -131,6 +131,12 @@ impl Machine {
     pub fn starve_threads(self, share: f64, longest: Duration) {
         turns::finish_computations(self.0);
         with(|kernel| kernel.starve_threads(self.0, share, longest));
+    }
+
+    /// Returns true if each of its threads waits for a message, for its own timer or for another thread. It has then done all
+    /// that it can do by itself.
+    pub fn is_at_rest(self) -> bool {
+        with(|kernel| kernel.is_at_rest(self.0))
     }
 
     pub fn set_clock_error_ms(self, error_ms: i64) {

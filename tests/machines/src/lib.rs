@@ -7,6 +7,7 @@
 //! control    what a test does: start threads on a machine, and cause faults
 //! calls      the functions of the C library: they convert arguments, and wait
 //! allocator  interrupts threads between two calls
+//! places     finds the code that has seldom run
 //! turns      lets one thread of the system run
 //! kernel     the model, without pointers: threads, network, epoll, disks
 //! ```
@@ -25,6 +26,7 @@ mod allocator;
 mod calls;
 mod control;
 mod kernel;
+mod places;
 #[cfg(test)]
 mod tests;
 mod turns;

@@ -22,6 +22,7 @@ const TIMING: Timing = Timing {
     preemption_chance: 0.1,
     stall_max: Duration::from_millis(1),
     rare_stall_chance: 0.0,
+    rare_call_stall_chance: 0.0,
 };
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -95,16 +96,42 @@ fn an_allocation_lets_an_update_get_lost() {
 
 #[test]
 fn a_thread_stalls_only_at_its_first_visits_of_a_place() {
-    let timing = Timing { stall_chance: 0.0, preemption_chance: 0.0, rare_stall_chance: 1.0, ..TIMING };
-    let stalls = simulate(1, timing, || {
+    let stalls = |timing, visit: fn()| {
         let stalls = |_: &u32| {
             let before = now();
-            drop(black_box(Box::new(0_u64)));
-            now() > before
+            visit();
+            now() > before + TIMING.stall_max * 2
         };
-        (0..1000).filter(stalls).count()
+        simulate(1, timing, || (0..1000).filter(stalls).count())
+    };
+    let of_allocations =
+        stalls(Timing { rare_stall_chance: 1.0, ..TIMING }, || drop(black_box(Box::new(0_u64))));
+    let of_calls = stalls(Timing { rare_call_stall_chance: 1.0, ..TIMING }, || drop(File::open("/missing")));
+    assert!(
+        [of_allocations, of_calls].iter().all(|of| (1..100).contains(of)),
+        "{of_allocations}, {of_calls}"
+    );
+}
+
+#[test]
+fn a_machine_is_at_rest_only_when_it_has_done_its_work() {
+    let steps_at_rest = outcomes(20, || {
+        let (machine, steps) = (Machine::new(1), Arc::new(AtomicU32::new(0)));
+        let done = Arc::clone(&steps);
+        machine.spawn(move || {
+            for _ in 0..2 {
+                File::create("/file").and_then(|file| file.sync_all()).unwrap();
+                done.fetch_add(1, Relaxed);
+                sleep(60 * SECOND);
+            }
+        });
+        machine.starve_threads(0.5, SECOND);
+        while !machine.is_at_rest() {
+            sleep(Duration::from_micros(100));
+        }
+        steps.load(Relaxed)
     });
-    assert!((1..100).contains(&stalls), "{stalls}");
+    assert_eq!(steps_at_rest, [1].into());
 }
 
 #[test]

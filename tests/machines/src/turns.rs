@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::kernel::threads::{ThreadId, Wait};
 use crate::kernel::{Kernel, MachineId, Result};
+use crate::places;
 
 /// Nobody ever waits for this lock, because only the thread with the turn takes it.
 static KERNEL: Mutex<Option<Kernel>> = Mutex::new(None);
@@ -45,12 +46,12 @@ pub(crate) fn with<T>(run: impl FnOnce(&mut Kernel) -> T) -> T {
 
 /// Lets time pass, and may let other threads run. Each call that others can notice begins or ends with it.
 pub(crate) fn interruptible() {
-    let own = caller().thread;
+    let (own, is_rare) = (caller().thread, places::is_rare_call());
     let interruption = with(|kernel| {
         kernel.charge(own);
-        kernel.interruption()
+        kernel.interruption(is_rare)
     });
-    interruption.into_iter().for_each(sleep);
+    interruption.into_iter().for_each(delay);
 }
 
 /// May stall the thread in the middle of a computation.
@@ -74,6 +75,11 @@ pub(crate) fn finish_computations(machine: MachineId) {
 
 pub(crate) fn sleep(time: Duration) {
     wait(Wait::Time, Some(with(|kernel| kernel.now.saturating_add(time))));
+}
+
+/// Lets time pass that the thread has not asked for.
+pub(crate) fn delay(time: Duration) {
+    wait(Wait::Delay, Some(with(|kernel| kernel.now + time)));
 }
 
 /// Returns false at the deadline.

@@ -8,7 +8,7 @@ use super::{answer, buffer, bytes, is_simulated, length, on, status};
 use crate::kernel::disk::{Disk, Entry, Inode, ROOT};
 use crate::kernel::file::{Change, PAGE_BYTES};
 use crate::kernel::{Kernel, Result};
-use crate::turns::{caller, sleep, with};
+use crate::turns::{caller, delay, with};
 
 /// Returns the entry that a path names on the caller's machine. The working directory is the root.
 ///
@@ -35,7 +35,7 @@ pub(super) fn open_entry(entry: Result<Entry>, flags: c_int) -> Result<c_int> {
 
 fn sync(descriptor: c_int) -> c_int {
     status(on(descriptor, Kernel::begin_sync).and_then(|(time, changes)| {
-        sleep(time);
+        delay(time);
         on(descriptor, |kernel, object| kernel.end_sync(object, changes))
     }))
 }

@@ -10,7 +10,7 @@ use rand::Rng as _;
 use super::{answer, buffer, duration, length, status};
 use crate::kernel::Result;
 use crate::kernel::threads::Wait;
-use crate::turns::{self, CALLER, Caller, caller, interruptible, outside, sleep, with};
+use crate::turns::{self, CALLER, Caller, caller, delay, interruptible, outside, sleep, with};
 
 /// The handle of a simulated thread is its id, which lies below this. That of the system is an address.
 const HANDLES_MAX: pthread_t = 1 << 24;
@@ -127,7 +127,10 @@ replace! {
         0
     };
     fn pthread_detach(handle: pthread_t) -> c_int where handle < HANDLES_MAX => 0;
-    fn sched_yield() -> c_int => sleep_for(Duration::from_micros(1), false);
+    fn sched_yield() -> c_int => {
+        delay(Duration::from_micros(1));
+        0
+    };
     fn syscall(number: c_long, a: *mut c_void, b: usize, c: usize, d: *mut c_void, e: usize, f: usize) -> c_long
         where !REAL_CALLS.contains(&number) => match number {
         libc::SYS_fcntl => libc::fcntl(a.addr() as c_int, b as c_int, c).into(),

@@ -32,12 +32,16 @@ pub struct Timing {
     pub stall_max: Duration,
     /// The chance that an allocation in code that has seldom run stalls its thread, for up to two seconds.
     pub rare_stall_chance: f64,
+    /// The same for a call. Such code makes few calls, and most of them let another thread or machine act.
+    pub rare_call_stall_chance: f64,
 }
 
 /// The event that a thread waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Wait {
     Time,
+    /// The end of a sync, or of a stall at a call.
+    Delay,
     /// The end of a stall between two calls.
     Computing(MachineId),
     Futex(usize),
@@ -113,8 +117,13 @@ impl Kernel {
     }
 
     /// Returns the time for which a call gives its turn away, if it does.
-    pub(crate) fn interruption(&mut self) -> Option<Duration> {
-        let Timing { switch_chance, stall_chance, stall_max, .. } = self.threads.timing;
+    pub(crate) fn interruption(&mut self, is_rare: bool) -> Option<Duration> {
+        let Timing { switch_chance, stall_chance, stall_max, rare_call_stall_chance, .. } =
+            self.threads.timing;
+        if is_rare && self.random.random_bool(rare_call_stall_chance) {
+            self.count("thread: stalled at a rare call");
+            return Some(self.time_between(RARE_STALL_MIN, RARE_STALL_MAX));
+        }
         if self.random.random_bool(stall_chance) {
             return Some(self.some_time(stall_max));
         }
@@ -151,6 +160,15 @@ impl Kernel {
         }
     }
 
+    pub(crate) fn is_at_rest(&self, machine: MachineId) -> bool {
+        // An interrupted computation on any machine may hold a lock that all machines share.
+        let is_busy = |thread: &Thread| {
+            thread.is_computing
+                || (thread.machine == machine && matches!(thread.wait, None | Some(Wait::Delay)))
+        };
+        !self.machines[machine].is_paused && !self.threads.all.iter().any(|of| !of.has_ended && is_busy(of))
+    }
+
     /// Returns false if the machine has no interrupted computation.
     pub(crate) fn wake_computations(&mut self, machine: MachineId) -> bool {
         self.wake(Wait::Computing(machine), usize::MAX);
@@ -158,7 +176,7 @@ impl Kernel {
     }
 
     pub(crate) fn begin_wait(&mut self, id: ThreadId, wait: Wait, deadline: Option<Duration>) {
-        if wait != Wait::Time {
+        if !matches!(wait, Wait::Time | Wait::Delay) {
             self.threads.waiting.entry(wait).or_default().push_back(id);
         }
         let timeout = deadline.map(|deadline| self.schedule(deadline, Event::Timeout(id)));
