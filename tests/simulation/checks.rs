@@ -17,7 +17,7 @@ use simulated_machines::{count, now};
 use crate::admin;
 use crate::clients::{GROUP, PAYER};
 use crate::cluster::{Broker, Cluster};
-use crate::history::{EVENTS, PAYMENTS, ROWS};
+use crate::history::{EVENTS, OFFSETS, PAYMENTS, ROWS};
 use crate::kafka::{Client, Failure, Record, Target, check};
 use crate::story::{PATIENCE, World, eventually, until_ready};
 
@@ -54,7 +54,7 @@ fn are_served(world: &World, client: &mut Client<'_>, brokers: &[&Broker]) -> Re
         let fetched = client.fetch(Target::Broker(of.leader_id), (EVENTS, of.partition_index), 0, 0);
         fetched.map_err(|why| format!("{why:?} from {of:?}"))?;
     }
-    let offsets = topics.get("__consumer_offsets").filter(|all| all.iter().all(|of| of.leader_id >= 0));
+    let offsets = topics.get(OFFSETS).filter(|all| all.iter().all(|of| of.leader_id >= 0));
     let has_enough = |all: &&Vec<MetadataResponsePartition>| all.iter().all(|of| of.isr_nodes.len() >= 2);
     for group in [GROUP, PAYER].into_iter().filter(|_| offsets.filter(has_enough).is_some()) {
         // Nobody commits in this partition, so no transaction holds the answer up.

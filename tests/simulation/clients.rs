@@ -2,6 +2,7 @@
 //!
 //! A client panics at an answer that Kafka's promises rule out.
 
+mod inspectors;
 mod members;
 mod producers;
 mod readers;
@@ -39,12 +40,16 @@ pub(crate) fn start(world: &Arc<World>, round: usize) -> Vec<(String, JoinHandle
     for partition in read.flat_map(|topic| (0..world.settings.partitions).map(move |index| (topic, index))) {
         spawn(format!("the reader of {partition:?}"), Box::new(move |world| readers::run(world, partition)));
     }
-    spawn("the observer of leaders".to_owned(), Box::new(readers::observe_leaders));
     if world.settings.has_transactions {
         spawn("the producer of transactions".to_owned(), Box::new(transactions::run));
     }
     for member in (0..members::MEMBERS).filter(|_| world.settings.has_group) {
         spawn(format!("member {member} of the group"), Box::new(move |world| members::run(world, member)));
+    }
+    for at in 0..world.cluster.brokers.len() {
+        let world = Arc::clone(world);
+        let inspector = std::thread::spawn(move || inspectors::run(&world, &world.cluster.brokers[at]));
+        threads.push((format!("the inspector of broker {}", at + 1), inspector));
     }
     threads
 }

@@ -128,9 +128,15 @@ impl Broker {
             .is_some_and(|of| of.is_ready.load(Ordering::Relaxed) && !of.must_stop.load(Ordering::Relaxed))
     }
 
-    /// Returns a number that changes with each start, while the node is ready.
+    /// Returns a number that changes with each start, while the node runs and need not stop.
+    pub(crate) fn running_process(&self) -> Option<u64> {
+        let is_running = self.process().is_some_and(|of| !of.must_stop.load(Ordering::Relaxed));
+        is_running.then(|| self.starts.load(Ordering::Relaxed))
+    }
+
+    /// The same, once it is ready.
     pub(crate) fn ready_process(&self) -> Option<u64> {
-        self.is_ready().then(|| self.starts.load(Ordering::Relaxed))
+        self.running_process().filter(|_| self.is_ready())
     }
 
     pub(crate) fn has_process(&self) -> bool {
@@ -177,6 +183,7 @@ async fn serve(config: BrokerConfig, process: &Process) -> Result<(), String> {
         reason = node.parts.broker.failed() => Err(reason),
         () = told_to_stop() => Ok(()),
     };
+    process.must_stop.store(true, Ordering::Relaxed);
     node.stop().await;
     exit
 }

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use uuid::Uuid;
+
 use crate::kafka::{Partition, Record};
 
 /// Has all records of two idempotent producers, for ever.
@@ -11,6 +13,10 @@ pub(crate) const EVENTS: &str = "events";
 pub(crate) const ROWS: &str = "rows";
 /// Has transactions.
 pub(crate) const PAYMENTS: &str = "payments";
+/// The topics of the coordinators, and the beginning of those with the state of stages.
+pub(crate) const OFFSETS: &str = "__consumer_offsets";
+pub(crate) const TRANSACTIONS: &str = "__transaction_state";
+pub(crate) const CHANGELOGS: &str = "__state.";
 
 #[derive(Default)]
 pub(crate) struct History {
@@ -22,8 +28,10 @@ pub(crate) struct History {
     pub(crate) transactions: Vec<Transaction>,
     /// The offset that these have committed may have expired.
     pub(crate) transactions_before_weeks: usize,
-    /// The leader that a broker has named for a leader epoch.
-    pub(crate) leaders: BTreeMap<(String, i32, i32), i32>,
+    /// The leader that a broker has named for a topic's id, a partition and a leader epoch.
+    pub(crate) leaders: BTreeMap<(Uuid, i32, i32), i32>,
+    /// The highest end that a broker has told of a partition of a changelog.
+    pub(crate) changelog_ends: BTreeMap<(Uuid, i32), i64>,
     /// By partition: the member that believes to own it, and the time until which its session surely lasts.
     pub(crate) owners: BTreeMap<i32, (usize, Duration)>,
     /// By partition.

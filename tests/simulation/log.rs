@@ -1,5 +1,6 @@
 //! The log of all machines, with simulated times. Each kind of line is also a counter, which shows the paths that a seed has reached.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::thread::{self, Thread};
 use std::time::Duration;
@@ -70,6 +71,19 @@ fn end_wait() {
     }
 }
 
+/// The thread that each line of a machine wakes.
+static READERS: Mutex<BTreeMap<Machine, Thread>> = Mutex::new(BTreeMap::new());
+
+/// From now on, each line of the machine unparks this thread.
+pub(crate) fn wake_at_lines_of(machine: Machine) {
+    let reader = thread::current();
+    outside(|| READERS.lock().insert(machine, reader));
+}
+
+fn wake_reader(machine: Machine) {
+    outside(|| READERS.lock().get(&machine).cloned()).iter().for_each(Thread::unpark);
+}
+
 struct Counter;
 
 impl<S: Subscriber> Layer<S> for Counter {
@@ -77,11 +91,12 @@ impl<S: Subscriber> Layer<S> for Counter {
         let line = event.metadata();
         if *line.level() <= Level::INFO
             && !line.target().starts_with("simulation")
-            && Machine::current().is_some()
+            && let Some(machine) = Machine::current()
         {
             let mut name = Name::default();
             event.record(&mut name);
             count(&format!("log: {}{}", name.start, name.code));
+            wake_reader(machine);
             end_wait();
         }
     }

@@ -13,6 +13,7 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
+use crate::settings::Settings;
 use crate::{log, pipeline, story};
 
 /// `cargo test` runs these twice.
@@ -42,6 +43,9 @@ enum Arguments {
         /// Begins no further seed after this time
         #[arg(long)]
         seconds: Option<i64>,
+        /// Skips the seeds whose settings lack this text. `replay` prints the settings first
+        #[arg(long)]
+        with: Vec<String>,
     },
     /// Runs one seed, and prints its log
     Replay {
@@ -94,10 +98,18 @@ pub(crate) fn main() -> ExitCode {
     match is_command.then(Arguments::parse) {
         Some(Arguments::Seed { seed, log }) => story::run(seed, &log),
         Some(Arguments::Replay { seed, log }) => replay(seed, &log),
-        Some(Arguments::Run { first, seeds, twice, fail_fast, seconds }) => {
+        Some(Arguments::Run { first, seeds, twice, fail_fast, seconds, with }) => {
             let second = || clock_gettime(ClockId::Monotonic).tv_sec;
             let end = seconds.map_or(i64::MAX, |seconds| second() + seconds);
-            let totals = run((first..first + seeds).take_while(|_| second() < end), twice, fail_fast);
+            let is_wanted = |seed: &u64| {
+                let settings = format!("{:?}", Settings::of(*seed));
+                with.iter().all(|text| settings.contains(text))
+            };
+            let totals = run(
+                (first..first + seeds).filter(is_wanted).take_while(|_| second() < end),
+                twice,
+                fail_fast,
+            );
             println!("{:>9} {:>6}  what was reached", "times", "seeds");
             totals.counts.iter().for_each(|(name, (times, seeds))| println!("{times:9} {seeds:6}  {name}"));
             totals.conclude()

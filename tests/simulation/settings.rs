@@ -9,7 +9,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use simulated_machines::{Link, Timing};
 
 use crate::faults::Fault;
-use crate::history::EVENTS;
+use crate::history::{CHANGELOGS, EVENTS, OFFSETS, TRANSACTIONS};
 use crate::operator::Chore;
 
 /// How bad the faults are. The better the weather, the more the checks demand.
@@ -144,6 +144,7 @@ impl Settings {
                 preemption_chance: stall_chance * one_of(random, &[0.0, 1.0, 3.0]),
                 stall_max: Duration::from_millis(stall_ms),
                 rare_stall_chance: one_of(random, &[0.0, 1e-4, 4e-4, 1e-3]),
+                rare_call_stall_chance: one_of(random, &[0.0, 1e-3, 4e-3]),
             },
             nodes,
             cores: one_of(random, &[1, 2, 4]),
@@ -176,7 +177,7 @@ impl Settings {
     fn make_milder(&mut self, weather: Weather, faults: &[Fault]) {
         (self.weather, self.faults) = (weather, faults.to_vec());
         self.timing.stall_max = self.timing.stall_max.min(Duration::from_millis(5));
-        self.timing.rare_stall_chance = 0.0;
+        (self.timing.rare_stall_chance, self.timing.rare_call_stall_chance) = (0.0, 0.0);
         if weather == Weather::Calm {
             self.chores.retain(|chore| {
                 ![Chore::MoveReplicas, Chore::MoveLeader, Chore::ElectLeaders].contains(chore)
@@ -190,7 +191,7 @@ impl Settings {
         let moves = [Chore::MoveLeader, Chore::MoveReplicas];
         self.chores = moves.into_iter().filter(|_| random.random_bool(0.7)).collect();
         self.chore_interval = Duration::from_millis(one_of(random, &[100, 400]));
-        self.moved_topics = one_of(random, &["__consumer_offsets", "__transaction_state", "__state", EVENTS]);
+        self.moved_topics = one_of(random, &[OFFSETS, TRANSACTIONS, CHANGELOGS, EVENTS]);
         let lags = [Fault::StarvedThreads, Fault::SlowDisk, Fault::HoldConnections];
         self.faults = lags.sample(random, 2).copied().collect();
         self.timing.rare_stall_chance = one_of(random, &[1e-4, 1e-3]);

@@ -6,7 +6,7 @@
 //!   settings    what the seed has chosen
 //!   cluster     the nodes, each on a machine of tests/machines
 //!   faults      what goes wrong;  operator: what an administrator does meanwhile
-//!   clients     producers, readers and group members, which note what they were told in `history`
+//!   clients     producers, readers and group members, which note what they were told in `history`; inspectors
 //!   services    the bucket, and the receiver of a sink
 //!   checks      compares the history with the topics
 //! ```
