@@ -55,7 +55,8 @@ pub(crate) async fn check_duplicates(
         let mut own = spec.stages.iter().filter(|sink| sink.name == part.name);
         own.any(|sink| start_of_new(sink, before.as_ref()) == Some(Position::End))
     };
-    for part in parts.iter().filter(|part| !starts_at_end(part)) {
+    // The switch of a build moves the offsets, and writes only the rows that differ.
+    for part in parts.iter().filter(|part| !starts_at_end(part) && !document.built.contains(&part.name)) {
         for repeat in repeats(part, &parts, &applied, &history.parts) {
             let earlier = repeat.earlier;
             // A rebuild has its own check.

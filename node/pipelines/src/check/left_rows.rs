@@ -1,6 +1,7 @@
 //! Finds the tables that would keep the rows of a removed stage beside those of a new one.
 //!
-//! An edit of a running stage is built. A stage that returns with an edit has no running version to compare a build with.
+//! An edit of a running stage is built, or its plugin judges it. A stage that returns with an edit has no running version for
+//! that.
 
 use millstream_api::graph::NodeKind;
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
@@ -13,7 +14,7 @@ use crate::problems::warning_at;
 use crate::stored::document::PipelineDocument;
 use crate::stored::history::History;
 use crate::stored::parts::Part;
-use crate::stored::works::{follows_from_tables, writes_rows, written_work};
+use crate::stored::works::{follows_from_tables, has_state, writes_rows, written_work};
 
 /// Returns a warning for each such stage of a file, with true if that needs `--force`. In the first edition, a script may
 /// reset or rebuild it afterwards.
@@ -40,7 +41,7 @@ pub(super) async fn check(
         let last = versions.max_by_key(|old| end_of(old));
         if let Some((last, work)) = last.and_then(|last| Some((last, last.ending.as_ref()?.work.as_ref()?)))
             && *work != written_work(document, spec, part)
-            && follows_from_tables(&all, spec, part)
+            && (follows_from_tables(&all, spec, part) || keeps_state(spec, part))
             && has_records(
                 snapshot,
                 &cluster,
@@ -50,10 +51,10 @@ pub(super) async fn check(
         {
             warn(
                 format!(
-                    "{label} continues the work of a removed version with other settings, so its table would be wrong"
+                    "{label} continues the work of a removed version with other settings, so its state or its table would be wrong"
                 ),
                 format!(
-                    "apply that version first, so that the edit is built. After this one, you must run `millstream pipeline \
+                    "apply that version first, so that the edit is checked. After this one, you must run `millstream pipeline \
                      rebuild {}`",
                     spec.name
                 ),
@@ -73,7 +74,8 @@ pub(super) async fn check(
                 && writes_rows(&all, spec, part, topic)
                 && has_records(snapshot, &cluster, std::slice::from_ref(topic)).await
             {
-                let remedy = match old.from == part.from && last.is_none() {
+                let is_removed = staying.iter().all(|now| now.stored_as != old.stored_as);
+                let remedy = match old.from == part.from && last.is_none() && is_removed {
                     true => format!("add \"was: {}\", or write to a new topic", old.name_in(&spec.name)),
                     false => "write to a new topic".to_owned(),
                 };
@@ -86,6 +88,11 @@ pub(super) async fn check(
         }
     }
     warnings
+}
+
+/// A query knows by itself whether it can continue its states.
+fn keeps_state(spec: &PipelineSpec, part: &Part) -> bool {
+    spec.edition > 1 && part.query.is_none() && has_state(spec, part)
 }
 
 /// Returns the time at which a part has ended. An applied one comes last.

@@ -166,11 +166,32 @@ impl Change {
         found.map(|part| part.name.clone()).collect()
     }
 
-    /// Returns the changed parts whose results follow from tables.
+    /// Returns the changed parts whose tables would be wrong without a build.
     pub(crate) fn changed_tables(&self) -> BTreeSet<String> {
-        let follows = |part: &&Part| follows_from_tables(&self.all, &self.new.spec, part);
-        let found = self.continued().filter(|part| self.is_changed(part)).filter(follows);
+        let is_wrong =
+            |part: &&Part| follows_from_tables(&self.all, &self.new.spec, part) || self.moves_totals(part);
+        let found = self
+            .continued()
+            .filter(|part| self.is_changed(part) && !self.redirects_copy(part))
+            .filter(is_wrong);
         found.map(|part| part.name.clone()).collect()
+    }
+
+    /// In the first edition, a copy that gets another input may be meant to keep the rows of the old one.
+    fn redirects_copy(&self, part: &Part) -> bool {
+        let is_copy =
+            |of: &Version, part: &Part| stages_of(&of.spec, &part.name).all(|stage| stage.plugins.is_empty());
+        self.new.spec.edition == 1
+            && is_copy(&self.new, part)
+            && self.old_part(part).is_some_and(|old| is_copy(&self.old, old))
+    }
+
+    /// True if a state gets a new table, which would lack each row until that changes.
+    fn moves_totals(&self, part: &Part) -> bool {
+        let is_new = |topic: &&String| self.old_part(part).is_some_and(|old| !old.to.contains(topic));
+        self.new.spec.edition > 1
+            && has_state(&self.new.spec, part)
+            && part.to.iter().filter(is_new).any(|topic| self.writes_rows(part, topic))
     }
 
     /// Returns the parts of a build, which may `resend` their events. The error says why there can be none.

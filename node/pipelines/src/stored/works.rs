@@ -67,6 +67,11 @@ pub(crate) fn work_of_all(document: &PipelineDocument, spec: &PipelineSpec) -> S
     crate::hex::encode(Sha256::digest(all.to_string()))
 }
 
+/// Returns a hash of [`work_of`].
+pub(crate) fn planned_work(document: &PipelineDocument, spec: &PipelineSpec, part: &Part) -> String {
+    crate::hex::encode(Sha256::digest(work_of(document, spec, part).to_string()))
+}
+
 /// Returns a hash of what the file says about a part's work. Unlike [`work_of`], it does not depend on other pipelines.
 pub(crate) fn written_work(document: &PipelineDocument, spec: &PipelineSpec, part: &Part) -> String {
     let written = spec.unsplit();
@@ -77,9 +82,10 @@ pub(crate) fn written_work(document: &PipelineDocument, spec: &PipelineSpec, par
 }
 
 pub(crate) fn reads_rows(spec: &PipelineSpec, part: &Part) -> bool {
-    stages_of(spec, &part.name)
-        .filter(|stage| stage.shuffle_input().is_none())
-        .all(StageDefinition::reads_rows)
+    let mut readers = stages_of(spec, &part.name).filter(|stage| stage.shuffle_input().is_none());
+    // A copy has no plugin that could read them.
+    readers.all(StageDefinition::reads_rows)
+        || spec.plan.as_ref().is_some_and(|plan| plan.copies_table(&part.name))
 }
 
 /// True if a part makes a table of tables, so that an edit needs a build. A query that keeps its states writes its rows again
