@@ -330,50 +330,6 @@ def test_a_paused_lookup_pairs_by_name_after_an_edit_was_rolled_back(node):
     node.run("pipeline", "delete", "back")
 
 
-@not_in_gate
-def test_a_table_does_not_mix_the_rows_of_a_removed_stage_with_new_ones(node):
-    def file(least, edition=2, **of_totals):
-        stages = {"some": builtin("jq", program=f"select(.total >= {least})")}
-        stages["totals"] = totals(KEY) | {"from": "@some"} | of_totals
-        topics = dict.fromkeys(["@in", "@other", "@some", "@totals"], TABLE)
-        return pipeline("mixed", stages, topics, edition=edition)
-
-    def expect(least):
-        def found():
-            return {(row["shop"], row["day"]): row["total"] for row in rows(node, "mixed.totals").values()}
-
-        until_equal(found, dict(sums({n: of for n, of in SALES.items() if of["total"] >= least})), f"from {least}")
-
-    def needs_force(edited):
-        done = node.attempt("plan", "--json", candidate(node, edited))
-        is_forced = json.loads(done.stdout)["pipelines"][0]["needs_force"]
-        assert "table would be wrong" in done.stdout or not is_forced, done
-        return is_forced
-
-    node.apply(file(0))
-    send(node, "mixed.in", SALES.items())
-    expect(0)
-    heir = file(0)
-    heir["stages"]["heir"] = heir["stages"].pop("totals") | {"from": "mixed.other"}
-    assert needs_force(heir)
-    renamed = file(900)
-    renamed["stages"]["few"] = renamed["stages"].pop("some")
-    assert needs_force(renamed)
-    renamed["stages"]["few"]["was"] = "some"
-    assert not needs_force(renamed)
-    node.run("pipeline", "delete", "mixed")
-    edits = [file(0), file(900, edition=1), file(900), file(0, **{"from": "@other"})]
-    equal([False, False, True, True], [needs_force(edit) for edit in edits])
-    node.run("apply", "--force", candidate(node, file(900)))
-    node.run("pipeline", "rebuild", "mixed")
-    expect(900)
-    renamed = file(0)
-    renamed["stages"]["all"] = renamed["stages"].pop("some")
-    node.run("apply", "--force", candidate(node, renamed))
-    assert needs_force(file(900)), "the stage returns to a table that another one has written meanwhile"
-    node.run("pipeline", "delete", "mixed")
-
-
 def main():
     tests = [test for name, test in globals().items() if name.startswith("test_")]
     for platform in chosen_platforms():

@@ -9,6 +9,7 @@ use crate::backend::DocumentError;
 use crate::error::{PauseError, PipelineError};
 use crate::pauses::stages;
 use crate::pipelines::Pipelines;
+use crate::stored::lost_rows::{flawed_stages, note_topics};
 use crate::stored::{applied_spec, effective_pauses, unit_of};
 
 impl Pipelines {
@@ -29,12 +30,16 @@ impl Pipelines {
             let is_meant = |name: &str| named.iter().any(|named| named.name_in_file() == name);
             let mut outcome =
                 AcknowledgeOutcome { pipeline: pipeline.to_owned(), ..AcknowledgeOutcome::default() };
+            let mut flawed = flawed_stages(&self.node.snapshot(), &spec);
+            flawed.retain(|name| is_meant(name));
+            note_topics(&self.node, &spec, &flawed).await?;
             let inputs = &self.node.inputs;
             for part in spec.stages.iter().filter(|part| is_meant(part.name_in_file())) {
-                if inputs.topics_with_losses(part).is_empty() {
+                let is_flawed = flawed.contains(part.name_in_file());
+                if inputs.topics_with_losses(part).is_empty() && !is_flawed {
                     continue;
                 }
-                let restarts = inputs.is_stopped(part)
+                let restarts = (inputs.is_stopped(part) || is_flawed)
                     && !effective_pauses(&self.node.snapshot(), pipeline).0?.is_paused(unit_of(part));
                 // This comes first, because a task that ends later would end the new time to load.
                 if restarts {

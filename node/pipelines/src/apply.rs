@@ -32,7 +32,7 @@ use crate::stored::builds::{query_topics, remember_builds};
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::history::remember_parts;
 use crate::stored::rebuilds::{Rebuild, make_way};
-use crate::stored::{applied_specs, caught_up, find_spec};
+use crate::stored::{applied_specs, caught_up, find_spec, lost_rows};
 
 /// A kind of documents of which none is ever written.
 const BARRIER: &str = "pipeline-barrier";
@@ -228,6 +228,7 @@ impl Pipelines {
                 topic.update(&snapshot, &state.node).await?;
                 updated_topics.push(topic.name.clone());
             }
+            lost_rows::note_flaws(&state.node, &after, &document).await?;
             let created_topics = stage_topics::create_for(&state.node, &after, &continuing).await?;
             views::check(&state.node, &pipeline)?;
             state.uploads.share(uploaded).await;
@@ -241,14 +242,9 @@ impl Pipelines {
             }
             let before = find_spec(&state.node.snapshot(), &pipeline.name);
             if let Some(before) = &before {
-                remember_parts(&*state.node.documents, before, Some(&after), state.node.clock.wall_ms())
-                    .await?;
-                state
-                    .checker
-                    .note_state_kinds(&document.without_built(&after, before.clone()), Some(&after))
-                    .await?;
-                state.pauser.carry_to_new_names(before, &after).await?;
+                state.note_change(before, &after, &document).await?;
             }
+            lost_rows::note_topics(&state.node, &after, &Default::default()).await?;
             let of_starts = state.start_new_sinks(before.as_ref(), &after).await?;
             let version = if is_stored {
                 basis.replaces
@@ -277,6 +273,19 @@ impl Pipelines {
             })
         })
         .await
+    }
+
+    /// Notes what later versions must know of the one that ends now.
+    async fn note_change(
+        &self,
+        before: &PipelineSpec,
+        after: &PipelineSpec,
+        document: &PipelineDocument,
+    ) -> Result<(), PipelineError> {
+        remember_parts(&*self.node.documents, before, Some(after), self.node.clock.wall_ms()).await?;
+        self.checker.note_state_kinds(&document.without_built(after, before.clone()), Some(after)).await?;
+        self.pauser.carry_to_new_names(before, after).await?;
+        Ok(())
     }
 
     /// Writes the document of `spec` after those of its readers, and of the builds that it ends. The topics of its file must exist.

@@ -56,7 +56,7 @@ use crate::error::PipelineError;
 use crate::offsets::has_records;
 use crate::proposal::Proposal;
 use crate::stage_topics;
-use crate::stored::builds::find_rebuilds;
+use crate::stored::builds::{find_rebuilds, has_same_topics};
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::renames::{check_stored_names, name_before, stored_names};
 use crate::stored::{applied_specs, find_spec};
@@ -312,7 +312,8 @@ impl Checker {
         }
         document.rebuilding =
             find_rebuilds(snapshot, spec, &document.built, busy.unwrap_or(self.node.peers.own_id()));
-        is_same && document.rebuilding.is_none()
+        // The switch of a build must note the new ids. Otherwise each later `apply` would build again.
+        is_same && document.rebuilding.is_none() && has_same_topics(snapshot, document)
     }
 
     /// Checks the parts of a pipeline against its topics, its plugins and the other pipelines.

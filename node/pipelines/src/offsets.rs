@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::backend::Snapshot;
+use crate::stored::parts::Part;
 
 /// How long a request is retried while leaders and coordinators move.
 pub(crate) const RETRY_TIME_MAX: Duration = Duration::from_secs(15);
@@ -46,6 +47,25 @@ pub fn group_client(cluster: &Arc<Cluster>, group: &str) -> GroupClient {
 pub(crate) async fn has_records(snapshot: &Snapshot, cluster: &Cluster, topics: &[String]) -> bool {
     let partitions = partitions_of(snapshot, topics);
     !high_watermarks(cluster, &partitions).await.is_ok_and(|ends| ends.values().all(|end| *end == 0))
+}
+
+/// False if no group of a part has an offset in an input. The offsets of a deleted pipeline expire.
+pub(crate) async fn has_offsets(
+    snapshot: &Snapshot,
+    cluster: &Arc<Cluster>,
+    part: &Part,
+) -> Result<bool, ClientError> {
+    let partitions = partitions_of(snapshot, &part.from);
+    if partitions.is_empty() {
+        return Ok(false);
+    }
+    for group in part.groups() {
+        let group = group_client(cluster, &group);
+        if !retry(RETRY_TIME_MAX, || group.last_committed(&partitions)).await?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the offsets of a position in these partitions, in the same order. A time after the last record stands for

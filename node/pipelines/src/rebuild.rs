@@ -32,6 +32,7 @@ use crate::stage_topics::{self, growth, repartition};
 use crate::stored::builds::{Succession, successions};
 use crate::stored::document::{PIPELINE, Rebuilding};
 use crate::stored::history::{History, change_history};
+use crate::stored::lost_rows::note_topics;
 use crate::stored::parts::Part;
 use crate::stored::{applied_specs, effective_pauses, pauses_of, read_document, rebuilding_of};
 
@@ -157,6 +158,7 @@ impl Pipelines {
             }
         }
         stage_topics::create(&self.node, &pipeline).await?;
+        note_topics(&self.node, &spec, &rebuilding.stages.into_keys().collect()).await?;
         document.rebuilding = None;
         let version = self.put_document(name, &document, basis).await?;
         self.runner.run(&pipeline, version).await;

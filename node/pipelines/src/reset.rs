@@ -40,6 +40,7 @@ use crate::reset::results::{OldResults, count_tombstones, find_old_results};
 use crate::reset::totals::LeftBehind;
 use crate::stage_topics::{changelogs, growth, repartition};
 use crate::stored::document::PAUSES;
+use crate::stored::lost_rows::note_topics;
 use crate::stored::rebuilds::Rebuild;
 use crate::stored::{applied_spec, caught_up, effective_pauses, has_changelog, rebuilding_of, unit_of};
 
@@ -159,6 +160,7 @@ impl Pipelines {
             replay.leave_checks(&mut stages, stage.is_some())?;
         }
         let mut planned = self.plan_stages(&spec, &stages, request, begins_anew).await?;
+        let accepted = losses::accepted_tables(request, &stages);
         if let Position::Timestamp(time_ms) = request.to {
             times::skip_markers(&self.node.snapshot(), &cluster, time_ms, &mut planned, &mut replay).await?;
         }
@@ -182,7 +184,7 @@ impl Pipelines {
             let _locked = locked;
             // Another broker may have resumed a source, which is a member of no group.
             if state.node.snapshot().version(PAUSES, &pipeline) != version {
-                return Err(ResetError::PausesChanged(pipeline));
+                return Err(ResetError::PausesChanged(pipeline).into());
             }
             for query in &emptied {
                 state.empty_query(&spec, query, &planned).await?;
@@ -196,17 +198,12 @@ impl Pipelines {
             for query in &emptied {
                 stages.extend(state.create_query_topics(&spec, query).await?);
             }
-            for stage in &repaired {
-                state.forget_losses(stage).await?;
-            }
-            for stage in &skipping {
-                let skipped = state.node.inputs.skip_to_end(stage).await;
-                skipped.map_err(|error| ResetError::of(stage, PortError::Unavailable(error.to_string())))?;
-            }
+            state.end_losses(&repaired, &skipping).await?;
+            note_topics(&state.node, &spec, &accepted).await?;
             stages.sort_by_key(|reset| spec.stages.iter().position(|stage| stage.name == reset.stage));
             let rewritten = replay.rewritten.into_iter().collect();
             let warnings = replay.warnings;
-            Ok::<_, ResetError>(ResetOutcome {
+            Ok::<_, PipelineError>(ResetOutcome {
                 pipeline,
                 stages,
                 rewritten,
@@ -215,7 +212,22 @@ impl Pipelines {
                 warnings,
             })
         });
-        Ok(made.await?)
+        made.await
+    }
+
+    async fn end_losses(
+        &self,
+        repaired: &[StageDefinition],
+        skipping: &[StageDefinition],
+    ) -> Result<(), ResetError> {
+        for stage in repaired {
+            self.forget_losses(stage).await?;
+        }
+        for stage in skipping {
+            let skipped = self.node.inputs.skip_to_end(stage).await;
+            skipped.map_err(|error| ResetError::of(stage, PortError::Unavailable(error.to_string())))?;
+        }
+        Ok(())
     }
 
     async fn plan_stages(

@@ -9,6 +9,7 @@ pub(crate) mod document;
 pub(crate) mod earlier;
 pub(crate) mod history;
 pub(crate) mod lineage;
+pub(crate) mod lost_rows;
 pub(crate) mod old_letters;
 mod parsed;
 pub(crate) mod parts;

@@ -20,6 +20,7 @@ use crate::stage_topics::{changelogs, repartition};
 use crate::stored::checkpoints::note_replaced;
 use crate::stored::document::PIPELINE;
 use crate::stored::history::{History, change_history};
+use crate::stored::lost_rows::note_topics;
 use crate::stored::old_letters::{note_reread_letters, restore_old_letters};
 use crate::stored::rebuilds::{Layout, Rebuild, Role};
 use crate::stored::{applied_spec, pauses_of, unit_of};
@@ -239,7 +240,9 @@ impl Driver {
         for topic in &layout.obsolete {
             self.node.topics.delete(topic).await?;
         }
-        for stage in applied_spec(&snapshot, &self.pipeline)?.stages {
+        let spec = applied_spec(&snapshot, &self.pipeline)?;
+        note_topics(&self.node, &spec, &build.status.stages.iter().cloned().collect()).await?;
+        for stage in spec.stages {
             // The state of a checkpoint still lacks the records that were lost before it.
             let keeps_losses =
                 build.status.checkpoint.is_some() && !self.node.inputs.topics_with_losses(&stage).is_empty();

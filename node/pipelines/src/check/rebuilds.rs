@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::backend::Snapshot;
 use crate::client_ids::RESET_CLIENT_ID;
 use crate::dependencies::Dependencies;
-use crate::offsets::{RETRY_TIME_MAX, group_client, has_records, partitions_of};
+use crate::offsets::{RETRY_TIME_MAX, has_offsets, has_records, partitions_of};
 use crate::problems::{error_of, warning_at};
 use crate::proposal::flaws::{Reread, loss_of, repeated_rows};
 use crate::stored::builds::{Succession, successions};
@@ -74,7 +74,11 @@ impl Review<'_> {
         let Succession { old, new, is_running } = stage;
         let name = &new.part.name;
         let is_query = new.part.query.is_some();
-        if is_query && new.has_state && !is_running && !self.has_offsets(&old.part).await? {
+        if is_query
+            && new.has_state
+            && !is_running
+            && !has_offsets(&self.snapshot, &self.cluster, &old.part).await?
+        {
             rebuilding.stages.entry(name.clone()).or_insert_with(|| "its offsets are gone".to_owned());
         }
         if rebuilding.stages.contains_key(name) {
@@ -136,21 +140,6 @@ impl Review<'_> {
         let query = self.spec.stages.iter().find(|stage| stage.name == new.part.name)?.query()?;
         let columns = query.columns_added_since(old.part.query.as_ref()?.state_id)?;
         Some(if columns.is_empty() { "its new aggregates".to_owned() } else { columns.join(", ") })
-    }
-
-    /// False if no piece has an offset in an input. The offsets of a deleted pipeline expire.
-    async fn has_offsets(&self, part: &Part) -> Result<bool, ClientError> {
-        let partitions = partitions_of(&self.snapshot, &part.from);
-        if partitions.is_empty() {
-            return Ok(false);
-        }
-        for group in part.groups() {
-            let group = group_client(&self.cluster, &group);
-            if !retry(RETRY_TIME_MAX, || group.last_committed(&partitions)).await?.is_empty() {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 
     async fn check_inputs(

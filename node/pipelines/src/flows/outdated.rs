@@ -1,4 +1,4 @@
-//! Knows the stages whose plans don't fit their inputs or their states.
+//! Knows the stages whose plans don't fit their inputs, their states or their tables.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use super::NodeFlows;
 use crate::backend::{Neighbours, Snapshot};
 use crate::stored::document::PIPELINE;
 use crate::stored::history::{HISTORY, History, state_id};
+use crate::stored::lost_rows::key_of;
 
 /// The age at which they are searched again although no pipeline has changed: a topic may be compacted by now.
 const AGE_MAX: Duration = Duration::from_secs(30);
@@ -43,6 +44,14 @@ impl NodeFlows {
             }
             let stages = outdated_stages(all, &|topic, key| self.topics.config(topic, key));
             *known = Known { version, since: now, neighbours, stages, history: History::of_all(snapshot) };
+        }
+        let own = known.history.own_topics.get(&key_of(pipeline, &stage.stored_name(pipeline)));
+        if let Some(flaw) = own.filter(|_| spec.edition > 1).and_then(|own| own.flaw(snapshot)) {
+            let name = &stage.name;
+            let message = format!(
+                "{flaw}, so its table would be wrong: to compute that again, run `millstream pipeline rebuild {pipeline}/{name}`; to continue with it as it is, run `millstream pipeline acknowledge {pipeline}/{name}`"
+            );
+            return Some(Outdated { message, stops: true });
         }
         let (unfit, fault, other_remedy) = match stage.reading.is_regrouped {
             true => (

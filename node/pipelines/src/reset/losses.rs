@@ -1,5 +1,7 @@
 //! Decides which losses of input a reset repairs, and which stops it ends.
 
+use std::collections::BTreeSet;
+
 use millstream_api::pipelines::ResetRequest;
 use millstream_api::position::Position;
 use millstream_runtime::pipeline::StageDefinition;
@@ -8,6 +10,12 @@ use super::Planned;
 use super::replay::Replay;
 use crate::error::ResetError;
 use crate::inputs::{Inputs, UnreadDeletes};
+
+/// Returns the names in the file of the stages that may continue with their tables, even if these were deleted.
+pub(super) fn accepted_tables(request: &ResetRequest, stages: &[&StageDefinition]) -> BTreeSet<String> {
+    let is_whole = request.is_for_all() && matches!(request.to, Position::Beginning | Position::End);
+    stages.iter().filter(|_| is_whole).map(|stage| stage.name_in_file().to_owned()).collect()
+}
 
 /// Returns the stages whose results are computed again from all that their inputs have. They have no loss afterwards.
 /// A stage that may have missed a delete starts over, also if retention has left nothing to go back to.

@@ -11,7 +11,7 @@ use millstream_api::graph::NodeKind;
 use millstream_base::gather::Gather as _;
 use millstream_base::ids::BrokerId;
 use millstream_runtime::pipeline::PipelineSpec;
-use millstream_runtime::stage::{REPARTITION_PREFIX, StoredName};
+use millstream_runtime::stage::StoredName;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::{Documents, Snapshot};
@@ -52,10 +52,9 @@ impl Build {
             None => spec.plan.as_ref().is_some_and(|plan| plan.kind_of(topic).is_some()),
         };
         let tables: Vec<String> = part.to.iter().filter(is_table).cloned().collect();
-        let stores = part.stores();
-        let changelogs = stores.iter().filter(|topic| !topic.starts_with(REPARTITION_PREFIX));
+        let changelogs = Vec::from_iter(part.changelogs());
         let with_id = |topic: &String| Some((topic.clone(), id_of(snapshot, topic)?));
-        let topic_ids = part.from.iter().chain(&tables).chain(changelogs).filter_map(with_id).gather();
+        let topic_ids = part.from.iter().chain(&tables).chain(&changelogs).filter_map(with_id).gather();
         // A reset deletes the shuffles first, and creates them last.
         let is_void = spec
             .pieces_of(&part.name)
@@ -119,6 +118,11 @@ pub(crate) fn query_topics(snapshot: &Snapshot, spec: &PipelineSpec) -> BTreeMap
     let queries = Part::all_of(spec).into_iter().filter(|part| part.query.is_some());
     let topics = queries.flat_map(|part| part.from.into_iter().chain(part.to));
     topics.filter_map(|topic| id_of(snapshot, &topic).map(|id| (topic, id))).gather()
+}
+
+/// False if one of these was deleted since the file was applied.
+pub(crate) fn has_same_topics(snapshot: &Snapshot, document: &PipelineDocument) -> bool {
+    document.query_topics.iter().all(|(topic, id)| id_of(snapshot, topic).as_ref() == Some(id))
 }
 
 /// Returns the builds of an applied pipeline, without the stages that wait for their rebuild.

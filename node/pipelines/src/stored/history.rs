@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::backend::{DocumentError, Documents, Snapshot};
 use crate::error::PipelineError;
+use crate::stored::lost_rows::OwnTopics;
 use crate::stored::parts::{Ending, Part};
-use crate::stored::works::written_work;
+use crate::stored::works::{planned_work, written_work};
 use crate::stored::{applied_specs, read_document};
 
 /// The kind of the document. It has the name of the pipeline.
@@ -50,6 +51,9 @@ pub(crate) struct History {
     /// By the id of a topic whose rows a rebuild has deleted, the offsets at which the new rows of its partitions begin.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) cleared: BTreeMap<String, BTreeMap<i32, i64>>,
+    /// By the [key](super::lost_rows::key_of) of a stage that writes a table.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) own_topics: BTreeMap<String, OwnTopics>,
     /// By the id of a topic, the traces of the earlier versions that have written it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     outputs: BTreeMap<String, FormerOutput>,
@@ -70,6 +74,7 @@ impl History {
                 of_other_groups,
                 of_old_builds,
                 cleared,
+                own_topics,
                 outputs: _,
             } = serde_json::from_slice(document.bytes).unwrap_or_default();
             all.parts.extend(parts);
@@ -80,6 +85,7 @@ impl History {
             all.placed_by.extend(placed_by);
             all.of_other_groups.extend(of_other_groups);
             all.of_old_builds.extend(of_old_builds);
+            all.own_topics.extend(own_topics);
             cleared.into_iter().for_each(|(id, ends)| all.note_cleared(&id, ends));
         }
         all
@@ -146,7 +152,8 @@ pub(crate) async fn remember_parts(
     let document = read_document(&snapshot, &before.name).ok();
     for part in &mut ended {
         let work = document.as_ref().map(|(document, _)| written_work(document, before, part));
-        part.ending = Some(Ending { work, ..Ending::of(part, &snapshot, now_ms) });
+        let planned_work = document.as_ref().map(|(document, _)| planned_work(document, before, part));
+        part.ending = Some(Ending { work, planned_work, ..Ending::of(part, &snapshot, now_ms) });
     }
     let all = applied_specs(&snapshot);
     let next = after.map(|after| outputs_of(after, &all)).unwrap_or_default();

@@ -162,6 +162,7 @@ impl Ending {
             time_ms,
             outputs: part.to.iter().filter_map(|to| Some(snapshot.topic(to)?.id.to_string())).collect(),
             work: None,
+            planned_work: None,
             stores: part.stored_names().iter().flat_map(|name| store_ids(snapshot, name)).collect(),
         }
     }

@@ -113,6 +113,9 @@ pub(crate) struct Ending {
     /// Its [work](super::works::written_work), unless an older release has recorded it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) work: Option<String>,
+    /// The same [with its plan](super::works::planned_work).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) planned_work: Option<String>,
 }
 
 /// Returns the kind of a part, which is never `Topic`.
@@ -226,6 +229,10 @@ impl Part {
             topics.push(format!("{}.by", self.stored_as.changelog()));
         }
         topics
+    }
+
+    pub(crate) fn changelogs(&self) -> impl Iterator<Item = String> {
+        self.stores().into_iter().filter(|topic| !topic.starts_with(REPARTITION_PREFIX))
     }
 
     /// True for a source, a stage and a sink.
