@@ -154,7 +154,8 @@ impl Inspector<'_> {
         let is_wrong = |((_, of), code): &((_, &Leadership), ErrorCode)| match *code {
             ErrorCode::KAFKA_STORAGE_ERROR => false,
             ErrorCode::NOT_LEADER_OR_FOLLOWER => of.leader == self.broker.id,
-            code => code.is_error() || of.leader != self.broker.id,
+            // A fenced broker stays the leader if no other can take over, but the metadata names none.
+            code => code.is_error() || ![self.broker.id, -1].contains(&of.leader),
         };
         Ok(leaders
             .iter()
