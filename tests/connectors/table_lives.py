@@ -3,7 +3,7 @@
 import json
 
 from changing_rows import builtin
-from checks import chosen_platforms, equal, not_in_gate, run_tests, until_equal
+from checks import chosen_platforms, equal, eventually, not_in_gate, run_tests, skip, until_equal
 from key_columns import COLUMNS, SALES, TABLE, rows, send, sums, totals
 from key_edits import KEY, candidate
 from key_forms import EVENTS, expect_stop, pipeline
@@ -11,6 +11,7 @@ from node import Node
 from platforms import Cluster, Workers
 
 LATER = {n: {"shop": 9, "day": n % 2, "total": n} for n in range(100, 104)}
+QUERY = {"sql": 'SELECT shop, day, sum(total) AS total FROM "@in" GROUP BY shop, day'}
 
 
 def at_least(total):
@@ -78,22 +79,24 @@ def test_a_stage_stops_if_its_table_or_its_state_was_deleted(node):
         expect_rows(node, "lost.some", sales)
         expect_sums(node, "lost.totals", sales)
     node.run("pipeline", "delete", "lost")
-    for topic in ("lost.in", "lost.some", "lost.totals", "__state.lost.totals", "__state.lost.totals.by"):
+    for topic in ("lost.in", "lost.some", "__state.lost.totals", "__state.lost.totals.by"):
         node.run("topic", "delete", topic)
     node.apply(file)
     send(node, "lost.in", LATER.items())
+    expect_rows(node, "lost.some", LATER)
+    expect_stop(node, "its state in topic __state.lost.totals was deleted")
+    node.run("pipeline", "rebuild", "lost/totals")
     expect_sums(node, "lost.totals", LATER)
     node.run("pipeline", "delete", "lost")
 
 
 @not_in_gate
 def test_a_running_stage_stops_if_its_table_is_created_again(node):
-    query = {"sql": 'SELECT shop, day, sum(total) AS total FROM "@in" GROUP BY shop, day'}
     for name, stage, remedy in (
         ("anew1", totals(KEY), "rebuild"),
         ("anew2", totals(KEY), "reset"),
         ("anew3", totals(KEY), "acknowledge"),
-        ("anew4", query, "apply"),
+        ("anew4", QUERY, "apply"),
     ):
         file = pipeline(name, {"totals": stage}, {"@in": EVENTS | {"columns": COLUMNS}, "@totals": TABLE}, edition=2)
         node.apply(file)
@@ -102,6 +105,7 @@ def test_a_running_stage_stops_if_its_table_is_created_again(node):
         node.run("topic", "delete", f"{name}.totals")
         node.run("topic", "create", f"{name}.totals", "--partitions", "3", "--config", "cleanup.policy=compact")
         expect_stop(node, "was deleted with the rows that it has written")
+        assert "must be computed again" in node.attempt("pipeline", "checkpoint", "take", name).stderr
         if remedy == "apply":
             node.apply(file)
         elif remedy == "reset":
@@ -113,6 +117,50 @@ def test_a_running_stage_stops_if_its_table_is_created_again(node):
         expect_sums(node, f"{name}.totals", LATER if remedy == "acknowledge" else SALES | LATER)
         assert "build" not in node.run("plan", candidate(node, file)), "the next apply would build again"
         node.run("pipeline", "delete", name)
+
+
+@not_in_gate
+def test_totals_start_over_with_new_topics_only_if_their_pipeline_was_deleted(node):
+    file = pipeline("over", {"totals": totals(["shop"])}, {"@totals": TABLE}, edition=2)
+
+    def begin_again(sales):
+        for topic in ("over.in", "over.totals"):
+            node.run("topic", "delete", topic)
+        node.apply(file)
+        send(node, "over.in", sales.items())
+
+    node.apply(file)
+    send(node, "over.in", SALES.items())
+    node.run("pipeline", "flush", "over")
+    node.run("pipeline", "delete", "over")
+    eventually(lambda: node.attempt("topic", "describe", "__by.over.totals").returncode, "its shuffle is deleted")
+    file["stages"]["totals"] |= totals(KEY)
+    begin_again(SALES)
+    expect_sums(node, "over.totals", SALES)
+    begin_again(LATER)
+    expect_stop(node, "was deleted with the rows that it has written")
+    node.run("pipeline", "rebuild", "--force", "over")
+    expect_sums(node, "over.totals", LATER)
+    node.run("pipeline", "delete", "over")
+
+
+@not_in_gate
+def test_a_query_stops_if_its_state_is_deleted_behind_its_workers(node):
+    if not isinstance(node, Workers):
+        skip("a state that is deleted under an applied pipeline", "Millstream's brokers refuse that")
+        return
+    file = pipeline("behind", {"totals": QUERY}, {"@in": EVENTS | {"columns": COLUMNS}, "@totals": TABLE}, edition=2)
+    node.apply(file)
+    send(node, "behind.in", SALES.items())
+    expect_sums(node, "behind.totals", SALES)
+    node.stop()
+    node.run("topic", "delete", "__state.behind.totals")
+    node.apply(file)
+    send(node, "behind.in", [(100, SALES[1])])
+    expect_stop(node, "its state in topic __state.behind.totals was deleted")
+    node.run("pipeline", "rebuild", "behind")
+    expect_sums(node, "behind.totals", SALES | {100: SALES[1]})
+    node.run("pipeline", "delete", "behind")
 
 
 @not_in_gate

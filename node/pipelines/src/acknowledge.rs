@@ -30,6 +30,8 @@ impl Pipelines {
             let is_meant = |name: &str| named.iter().any(|named| named.name_in_file() == name);
             let mut outcome =
                 AcknowledgeOutcome { pipeline: pipeline.to_owned(), ..AcknowledgeOutcome::default() };
+            let refreshed = self.node.topics.refresh().await;
+            refreshed.map_err(|error| PipelineError::Write(DocumentError::Unavailable(error.to_string())))?;
             let mut flawed = flawed_stages(&self.node.snapshot(), &spec);
             flawed.retain(|name| is_meant(name));
             note_topics(&self.node, &spec, &flawed).await?;

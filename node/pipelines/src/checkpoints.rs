@@ -34,6 +34,7 @@ use crate::problems::warning_of;
 use crate::stored::checkpoints::{CHECKPOINT, Checkpoint};
 use crate::stored::document::PipelineDocument;
 use crate::stored::earlier::{EARLIER_MAX, forget_documents, keep_document};
+use crate::stored::lost_rows::flawed_stages;
 use crate::stored::parts::Part;
 use crate::stored::rebuilds::Rebuild;
 use crate::stored::works::work_of_all;
@@ -166,7 +167,14 @@ impl Checkpoints {
         reason: &'a str,
     ) -> BoxFuture<'a, Result<Checkpoint, TransferError>> {
         Box::pin(async move {
-            require_support(&self.node, &applied_spec(&self.node.snapshot(), pipeline)?).await?;
+            let spec = applied_spec(&self.node.snapshot(), pipeline)?;
+            require_support(&self.node, &spec).await?;
+            // A build from it would end the stop, and keep the wrong table.
+            if let Some(stage) = flawed_stages(&self.node.snapshot(), &spec).first() {
+                return Err(TransferError::Failed(format!(
+                    "the table of stage {stage:?} must be computed again first"
+                )));
+            }
             let _taking = self.lock_of(pipeline).lock_owned().await;
             let writing = async {
                 let cut = cut::make(&self.node, &self.queries, pipeline, reason).await?;

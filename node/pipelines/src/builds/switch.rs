@@ -20,8 +20,9 @@ use crate::stage_topics::{changelogs, repartition};
 use crate::stored::checkpoints::note_replaced;
 use crate::stored::document::PIPELINE;
 use crate::stored::history::{History, change_history};
-use crate::stored::lost_rows::note_topics;
+use crate::stored::lost_rows::{note_topics, tables_of};
 use crate::stored::old_letters::{note_reread_letters, restore_old_letters};
+use crate::stored::parts::Part;
 use crate::stored::rebuilds::{Layout, Rebuild, Role};
 use crate::stored::{applied_spec, pauses_of, unit_of};
 use crate::transfer::read::numbered;
@@ -241,7 +242,10 @@ impl Driver {
             self.node.topics.delete(topic).await?;
         }
         let spec = applied_spec(&snapshot, &self.pipeline)?;
-        note_topics(&self.node, &spec, &build.status.stages.iter().cloned().collect()).await?;
+        // A build drops the captured changes that only pass through, like events.
+        let is_whole = |part: &Part| tables_of(&spec, part).all(|of| !build.status.kept_events.contains(of));
+        let built = Part::all_of(&spec).into_iter().filter(|part| build.status.stages.contains(&part.name));
+        note_topics(&self.node, &spec, &built.filter(is_whole).map(|part| part.name).collect()).await?;
         for stage in spec.stages {
             // The state of a checkpoint still lacks the records that were lost before it.
             let keeps_losses =

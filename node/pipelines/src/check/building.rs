@@ -121,7 +121,7 @@ impl Checker {
             && self.has_state(&change.old.spec).await
         {
             let own = problem.remedy.take().map(|own| own + "; ").unwrap_or_default();
-            problem.remedy = Some(own + "to keep the old rows in the totals until they change, add --swap");
+            problem.remedy = Some(own + "to leave the rows as they are until they change, add --swap");
             checked.harms.push(checked.validated.problems.len());
         }
         add_problems(&mut checked.validated, vec![problem]);

@@ -3,13 +3,16 @@
 //! An edit of a running stage is built, or its plugin judges it. A stage that returns with an edit has no running version for
 //! that.
 
+use std::sync::Arc;
+
 use millstream_api::graph::NodeKind;
+use millstream_client::Cluster;
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
 
 use crate::backend::Snapshot;
 use crate::client_ids::RESET_CLIENT_ID;
 use crate::dependencies::Dependencies;
-use crate::offsets::has_records;
+use crate::offsets::{has_offsets, has_records};
 use crate::problems::warning_at;
 use crate::stored::document::PipelineDocument;
 use crate::stored::history::History;
@@ -42,12 +45,7 @@ pub(super) async fn check(
         if let Some((last, work)) = last.and_then(|last| Some((last, last.ending.as_ref()?.work.as_ref()?)))
             && *work != written_work(document, spec, part)
             && (follows_from_tables(&all, spec, part) || keeps_state(spec, part))
-            && has_records(
-                snapshot,
-                &cluster,
-                &Vec::from_iter(last.stores().into_iter().chain(last.to.clone())),
-            )
-            .await
+            && has_left_work(snapshot, &cluster, last).await
         {
             warn(
                 format!(
@@ -88,6 +86,15 @@ pub(super) async fn check(
         }
     }
     warnings
+}
+
+/// True if a removed stage has outputs, or a state that it would continue. Without offsets, it forgets that.
+async fn has_left_work(snapshot: &Snapshot, cluster: &Arc<Cluster>, old: &Part) -> bool {
+    let mut topics = [old.stores(), old.to.clone()].concat();
+    if matches!(has_offsets(snapshot, cluster, old).await, Ok(false)) {
+        topics.retain(|topic| old.changelogs().all(|changelog| changelog != *topic));
+    }
+    has_records(snapshot, cluster, &topics).await
 }
 
 /// A query knows by itself whether it can continue its states.

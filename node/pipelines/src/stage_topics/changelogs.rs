@@ -212,7 +212,7 @@ pub(crate) fn check_changelog(
     let Some(existing) = snapshot.topic(&changelog) else { return Ok(Some(partitions)) };
     let remedy = format!(
         "to compute the state again, pause the stage and reset it to the beginning; to continue without it, delete the \
-         pipeline, run `millstream topic delete {changelog}`, and apply the pipeline again"
+         pipeline, run `millstream topic delete {changelog}`, apply the pipeline again, and acknowledge that if it stops"
     );
     let has = existing.partitions;
     // An input with more partitions has another remedy: see `growth::check`.

@@ -10,59 +10,83 @@ use millstream_api::graph::NodeKind;
 use millstream_runtime::pipeline::PipelineSpec;
 use serde::{Deserialize, Serialize};
 
+use crate::attempts::retry_overtaken;
 use crate::backend::Snapshot;
 use crate::client_ids::RESET_CLIENT_ID;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
-use crate::offsets::has_offsets;
+use crate::offsets::{has_offsets, has_records};
 use crate::stored::document::PipelineDocument;
 use crate::stored::history::{History, change_history};
 use crate::stored::parts::Part;
-use crate::stored::works::{follows_from_tables, planned_work, writes_rows};
+use crate::stored::works::{follows_from_tables, has_state, planned_work};
 
 /// A worker may see a topic's former id for some seconds after it has read that a new one is accepted.
 const IDS_MAX: usize = 4;
 
+/// The last ids that a topic has had with our consent.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Ids(Vec<String>);
+
+impl Ids {
+    /// Returns none if the topic is missing.
+    fn has_present(&self, snapshot: &Snapshot, topic: &str) -> Option<bool> {
+        snapshot.topic(topic).map(|topic| self.0.contains(&topic.id.to_string()))
+    }
+
+    fn add_present(&mut self, snapshot: &Snapshot, topic: &str) {
+        let Self(ids) = self;
+        ids.extend(snapshot.topic(topic).map(|topic| topic.id.to_string()).filter(|id| !ids.contains(id)));
+        ids.drain(..ids.len().saturating_sub(IDS_MAX));
+    }
+}
+
 /// The topics that a stage relies on. The history of its pipeline has them, so they outlast its deletion.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct OwnTopics {
-    /// By the name of each of its tables, the last ids with which that has had all rows.
-    tables: BTreeMap<String, Vec<String>>,
-    /// Only their names count, because a reset or a build gives them other ids.
-    changelogs: BTreeSet<String>,
-    /// A reason to stop that only an `apply` could see.
+    tables: BTreeMap<String, Ids>,
+    /// Only an `apply` compares these, because a reset or a build replaces them before it notes that.
+    changelogs: BTreeMap<String, Ids>,
+    /// A reason to stop that an `apply` has found.
     flaw: Option<String>,
 }
 
 impl OwnTopics {
     /// Returns the reason why the stage must not continue.
     pub(crate) fn flaw(&self, snapshot: &Snapshot) -> Option<String> {
-        let is_lost = |(topic, ids): &(&String, &Vec<String>)| {
-            snapshot.topic(topic).is_some_and(|topic| !ids.contains(&topic.id.to_string()))
+        let lost = self.tables.iter().find(|(topic, ids)| ids.has_present(snapshot, topic) == Some(false));
+        let of_table =
+            lost.map(|(topic, _)| format!("topic {topic} was deleted with the rows that it has written"));
+        self.flaw.clone().or(of_table)
+    }
+
+    fn deleted_changelog(&self, snapshot: &Snapshot, part: &Part) -> Option<String> {
+        let is_deleted = |topic: &String| {
+            self.changelogs.get(topic).is_some_and(|ids| ids.has_present(snapshot, topic) != Some(true))
         };
-        let lost = || self.tables.iter().find(is_lost).map(|(topic, _)| topic);
-        self.flaw
-            .clone()
-            .or_else(|| Some(format!("topic {} was deleted with the rows that it has written", lost()?)))
+        part.changelogs().find(is_deleted)
     }
 
     fn accept(&mut self, snapshot: &Snapshot) {
         self.flaw = None;
-        for (topic, ids) in &mut self.tables {
-            ids.extend(
-                snapshot.topic(topic).map(|topic| topic.id.to_string()).filter(|id| !ids.contains(id)),
-            );
-            ids.drain(..ids.len().saturating_sub(IDS_MAX));
-        }
+        self.tables.iter_mut().for_each(|(topic, ids)| ids.add_present(snapshot, topic));
     }
 
-    /// Takes the present topics of a stage. Those that it has had before keep their ids.
-    fn follow(&mut self, snapshot: &Snapshot, tables: &[&String], changelogs: BTreeSet<String>) {
-        self.tables.retain(|topic, _| tables.contains(&topic));
-        for topic in tables.iter().filter_map(|topic| snapshot.topic(topic)) {
-            self.tables.entry(topic.name.to_owned()).or_insert_with(|| vec![topic.id.to_string()]);
+    /// Takes the topics that a stage has now. A table that it has had before keeps its ids.
+    fn follow(&mut self, snapshot: &Snapshot, spec: &PipelineSpec, part: &Part) {
+        let exists = |topic: &String| snapshot.topic(topic).is_some();
+        let tables = Vec::from_iter(tables_of(spec, part).cloned());
+        self.tables.retain(|topic, _| tables.contains(topic));
+        for topic in tables.iter().filter(|topic| exists(topic)) {
+            if !self.tables.contains_key(topic) {
+                self.tables.entry(topic.clone()).or_default().add_present(snapshot, topic);
+            }
         }
-        self.changelogs = changelogs;
+        let changelogs = Vec::from_iter(part.changelogs().filter(|_| has_state(spec, part)));
+        self.changelogs.retain(|topic, _| changelogs.contains(topic));
+        for topic in changelogs.iter().filter(|topic| exists(topic)) {
+            self.changelogs.entry(topic.clone()).or_default().add_present(snapshot, topic);
+        }
     }
 }
 
@@ -73,6 +97,12 @@ pub(crate) fn key_of(pipeline: &str, stored_as: &impl std::fmt::Display) -> Stri
 
 fn stages(spec: &PipelineSpec) -> impl Iterator<Item = Part> {
     Part::all_of(spec).into_iter().filter(|part| part.kind == NodeKind::Stage && spec.edition > 1)
+}
+
+/// Returns the outputs that keep a part's rows.
+pub(crate) fn tables_of<'a>(spec: &'a PipelineSpec, part: &'a Part) -> impl Iterator<Item = &'a String> {
+    let is_table = |topic: &str| spec.plan.as_ref().is_some_and(|plan| plan.kind_of(topic) == Some("table"));
+    part.to.iter().filter(move |topic| part.query.as_ref().map_or(is_table(topic), |query| query.is_table))
 }
 
 fn known(history: &History, part: &Part) -> Option<OwnTopics> {
@@ -87,33 +117,30 @@ pub(crate) async fn note_flaws(
     document: &PipelineDocument,
 ) -> Result<(), PipelineError> {
     let history = History::of_all(&node.snapshot());
-    // A query that can't continue is rebuilt.
-    for part in stages(spec).filter(|part| !document.rebuilds(&part.name) && !part.is_query_with_state()) {
+    for part in stages(spec).filter(|part| !document.rebuilds(&part.name)) {
         let Some(own) = known(&history, &part).filter(|own| own.flaw.is_none()) else { continue };
-        let flaw = match deleted_changelog(node, &own, &part).await {
+        let deleted = || own.deleted_changelog(&node.snapshot(), &part).filter(|_| has_state(spec, &part));
+        if deleted().is_some() {
+            // Another worker may have created it a moment ago.
+            let _ = node.topics.refresh().await;
+        }
+        let flaw = match deleted() {
             Some(topic) => format!("its state in topic {topic} was deleted"),
             None if returns_with_other_plan(node, &history, (spec, document), &part) => {
                 "it was removed, and has returned with other settings or to inputs with other keys".to_owned()
             }
             None => continue,
         };
-        let (key, own) = (key_of(&spec.name, &part.stored_as), OwnTopics { flaw: Some(flaw), ..own });
-        change_history(&*node.documents, &spec.name, |history| _ = history.own_topics.insert(key, own))
-            .await?;
+        let note = |history: &mut History| {
+            let noted = history.own_topics.entry(key_of(&spec.name, &part.stored_as)).or_insert(own.clone());
+            // Otherwise another worker has applied the file meanwhile, and has judged this.
+            if *noted == own {
+                noted.flaw = Some(flaw);
+            }
+        };
+        change_history(&*node.documents, &spec.name, note).await?;
     }
     Ok(())
-}
-
-async fn deleted_changelog(node: &Dependencies, own: &OwnTopics, part: &Part) -> Option<String> {
-    let missing = || {
-        part.stores()
-            .into_iter()
-            .find(|of| own.changelogs.contains(of) && node.snapshot().topic(of).is_none())
-    };
-    missing()?;
-    // Another worker may have created it a moment ago.
-    let _ = node.topics.refresh().await;
-    missing()
 }
 
 /// The same change of a running stage would be built.
@@ -124,42 +151,65 @@ fn returns_with_other_plan(
     part: &Part,
 ) -> bool {
     let snapshot = node.snapshot();
-    let is_same = |old: &&Part| old.stored_as == part.stored_as;
-    let endings = history.parts.iter().filter(is_same).filter_map(|old| old.ending.as_ref());
+    let endings = history
+        .parts
+        .iter()
+        .filter(|old| old.stored_as == part.stored_as)
+        .filter_map(|old| old.ending.as_ref());
     let last = endings.max_by_key(|ending| ending.time_ms).and_then(|ending| ending.planned_work.as_ref());
     last.is_some_and(|last| *last != planned_work(document, spec, part))
-        && !Part::applied(&snapshot).iter().any(|old| is_same(&old))
+        && !is_applied(&snapshot, part)
         && follows_from_tables(&node.flows.pipelines(&snapshot), spec, part)
 }
 
 /// Notes the present topics of a pipeline's stages. Those whose names in the file are `accepted` may continue with their
-/// tables as they are now. So may one without offsets, because it writes all its rows again.
+/// tables as they are now. So may one that starts over.
 pub(crate) async fn note_topics(
     node: &Dependencies,
     spec: &PipelineSpec,
     accepted: &BTreeSet<String>,
 ) -> Result<(), PipelineError> {
     let snapshot = &node.snapshot();
-    let (all, history) = (node.flows.pipelines(snapshot), History::of_all(snapshot));
-    let mut noted = BTreeMap::new();
-    for part in stages(spec) {
-        let tables = Vec::from_iter(part.to.iter().filter(|topic| writes_rows(&all, spec, &part, topic)));
-        let mut own = known(&history, &part).unwrap_or_default();
-        own.follow(snapshot, &tables, part.changelogs().filter(|of| snapshot.topic(of).is_some()).collect());
-        let is_new =
-            async || matches!(has_offsets(snapshot, &node.cluster(RESET_CLIENT_ID), &part).await, Ok(false));
-        if own.flaw(snapshot).is_some() && (accepted.contains(&part.name) || is_new().await) {
-            own.accept(snapshot);
+    let (history, flawed) = (&History::of_all(snapshot), flawed_stages(snapshot, spec));
+    let mut accepted = accepted & &flawed;
+    for part in stages(spec).filter(|part| flawed.contains(&part.name)) {
+        if starts_over(node, spec, &part).await {
+            accepted.insert(part.name);
         }
-        noted.insert(key_of(&spec.name, &part.stored_as), own);
     }
-    let note = |history: &mut History| {
-        let removed = BTreeSet::from_iter(history.parts.iter().map(|of| key_of(&spec.name, &of.stored_as)));
-        history.own_topics.retain(|key, _| removed.contains(key));
-        history.own_topics.extend(noted);
-        history.own_topics.retain(|_, own| !own.tables.is_empty());
+    let note = |own_history: &mut History| {
+        let mut before = std::mem::take(&mut own_history.own_topics);
+        for part in stages(spec) {
+            let key = key_of(&spec.name, &part.stored_as);
+            let mut own = before.remove(&key).or_else(|| known(history, &part)).unwrap_or_default();
+            own.follow(snapshot, spec, &part);
+            if accepted.contains(&part.name) {
+                own.accept(snapshot);
+            }
+            own_history.own_topics.extend((!own.tables.is_empty()).then_some((key, own)));
+        }
+        // A removed stage may return, as long as the history knows it.
+        let keys = own_history.parts.iter().map(|part| key_of(&spec.name, &part.stored_as));
+        own_history.own_topics.extend(keys.filter_map(|key| before.remove_entry(&key)));
     };
-    change_history(&*node.documents, &spec.name, note).await
+    retry_overtaken(|| change_history(&*node.documents, &spec.name, note)).await
+}
+
+/// True if a stage has no offsets, no rows, and no state that it would continue.
+async fn starts_over(node: &Dependencies, spec: &PipelineSpec, part: &Part) -> bool {
+    let (snapshot, cluster) = (&node.snapshot(), &node.cluster(RESET_CLIENT_ID));
+    let mut topics = part.stores();
+    // One that returns without offsets and with empty shuffles forgets its state.
+    if !is_applied(snapshot, part) {
+        topics.retain(|topic| part.changelogs().all(|changelog| changelog != *topic));
+    }
+    topics.extend(tables_of(spec, part).cloned());
+    matches!(has_offsets(snapshot, cluster, part).await, Ok(false))
+        && !has_records(snapshot, cluster, &topics).await
+}
+
+fn is_applied(snapshot: &Snapshot, part: &Part) -> bool {
+    Part::applied(snapshot).iter().any(|other| other.stored_as == part.stored_as)
 }
 
 /// Returns the names of the stages that have stopped for this reason, or will.
