@@ -14,6 +14,7 @@ use std::thread::JoinHandle;
 use serde_json::json;
 
 use crate::history::{EVENTS, PAYMENTS, ROWS};
+use crate::pipeline;
 use crate::story::World;
 
 pub(crate) use self::members::GROUP;
@@ -39,6 +40,9 @@ pub(crate) fn start(world: &Arc<World>, round: usize) -> Vec<(String, JoinHandle
     let read = [EVENTS].into_iter().chain(world.settings.has_transactions.then_some(PAYMENTS));
     for partition in read.flat_map(|topic| (0..world.settings.partitions).map(move |index| (topic, index))) {
         spawn(format!("the reader of {partition:?}"), Box::new(move |world| readers::run(world, partition)));
+    }
+    if world.settings.stages.contains(&"lookup") {
+        spawn("the writer of names".to_owned(), Box::new(pipeline::change_unused_name));
     }
     if world.settings.has_transactions {
         spawn("the producer of transactions".to_owned(), Box::new(transactions::run));

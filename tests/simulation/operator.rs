@@ -21,6 +21,9 @@ use crate::story::{World, eventually};
 
 pub(crate) const BACKUP_URL: &str = "s3://bucket/backups";
 const PAUSE_TIME: Duration = Duration::from_secs(3);
+/// Without a break, the next chore would always repair what the last one has left wrong.
+const BREAK_CHANCE: f64 = 0.1;
+const BREAK_TIME: Duration = Duration::from_secs(3);
 /// The time that a broker with a bad disk gets, before the operator gives up its replicas.
 const REPAIR_TIME: Duration = Duration::from_secs(30);
 
@@ -61,7 +64,9 @@ pub(crate) fn run(world: &World) {
         if perform(world, &mut client, chore, broker).is_some() {
             count(&format!("operator: {chore:?}"));
         }
-        park_timeout(about(&mut client.random, world.settings.chore_interval));
+        let interval =
+            if client.random.random_bool(BREAK_CHANCE) { BREAK_TIME } else { world.settings.chore_interval };
+        park_timeout(about(&mut client.random, interval));
     }
 }
 

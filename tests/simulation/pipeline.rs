@@ -3,9 +3,11 @@
 use std::fs;
 use std::path::PathBuf;
 use std::sync::OnceLock;
+use std::thread::sleep;
 
 use millstream_runtime::engine::EngineConfig;
 use millstream_runtime::loader::PluginEngine;
+use rand::RngExt as _;
 use serde_json::{Map, Value, json};
 use simulated_machines::{Content, Machine, outside};
 
@@ -13,6 +15,7 @@ use crate::admin;
 use crate::clients::GROUPS;
 use crate::history::{EVENTS, PAYMENTS, ROWS};
 use crate::kafka::{Client, Failure, ProducerId, Record, Target, base_offset, batch_of, produce_request};
+use crate::settings::one_of;
 use crate::story::{World, eventually};
 
 pub(crate) const NAME: &str = "shop";
@@ -104,9 +107,12 @@ fn write_names(client: &mut Client<'_>, names: impl Iterator<Item = (i64, String
     client.call(Target::Leader((NAMES, 0)), 11, &produce_request((NAMES, 0), &batch, None), base_offset)
 }
 
-/// Adds a row that no record looks up. Over a slow link, one fetch of it takes seconds, and so its answer may come too late.
-pub(crate) fn write_large_name(client: &mut Client<'_>) {
-    let _ = write_names(client, [(GROUPS, "x".repeat(900_000))].into_iter());
+/// Changes a row that no record looks up, once in a round. Over a slow link, one fetch of a large row takes seconds.
+pub(crate) fn change_unused_name(world: &World) {
+    let mut client = Client::new(&world.cluster);
+    sleep(world.settings.round_time.mul_f64(client.random.random()));
+    let name = "x".repeat(one_of(&mut client.random, &[100, 900_000]));
+    let _ = write_names(&mut client, [(GROUPS, name)].into_iter());
 }
 
 /// Writes the table of names, and applies the pipeline.

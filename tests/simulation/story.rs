@@ -9,7 +9,7 @@ use millstream_wire::ErrorCode;
 use millstream_wire::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use parking_lot::Mutex;
 use rand::RngExt as _;
-use simulated_machines::{Link, Machine, count, now, outside, pass_time, simulate};
+use simulated_machines::{Link, Machine, Timing, count, now, outside, pass_time, set_timing, simulate};
 
 use crate::cluster::{Broker, Cluster};
 use crate::history::{EVENTS, History, PAYMENTS, ROWS};
@@ -21,6 +21,8 @@ use crate::{checks, clients, faults, log, operator, pipeline};
 
 /// The time that a cluster without faults gets for each step, such as electing its leaders.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(150);
+/// Longer stalls are faults: they get brokers fenced, and each new coordinator begins the sessions of lost members again.
+const HEALTHY_STALL_MAX: Duration = Duration::from_millis(100);
 const DAY: Duration = Duration::from_secs(86_400);
 /// More calls than these in a simulated second are a busy loop.
 const CALLS_PER_SECOND_MAX: u64 = 800_000;
@@ -103,12 +105,15 @@ fn tell(settings: Settings) {
 
 fn run_round(world: &Arc<World>, round: usize) {
     let before = simulated_machines::history().counts;
+    let timing = world.settings.timing;
+    set_timing(timing);
     world.has_load.store(true, Relaxed);
     let mut threads = clients::start(world, round);
     let of_operator = Arc::clone(world);
     let operator = world.client_machines[0].spawn(move || operator::run(&of_operator));
     faults::run(world, operator.thread());
     threads.push(("the operator".to_owned(), operator));
+    set_timing(Timing { stall_max: timing.stall_max.min(HEALTHY_STALL_MAX), ..timing });
     tracing::info!("the faults have ended");
     checks::while_one_is_down(world);
     world.has_load.store(false, Relaxed);
@@ -206,9 +211,6 @@ impl World {
         self.machines().for_each(|from| {
             self.machines().filter(|to| *to != from).for_each(|to| self.mend_link(from, to))
         });
-        if self.settings.link != Link::default() {
-            pipeline::write_large_name(&mut client);
-        }
         eventually(&self.cluster, "the new cluster is not whole", || checks::is_healed(self));
     }
 

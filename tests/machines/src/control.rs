@@ -65,6 +65,10 @@ pub fn pass_time(time: Duration) {
     with(|kernel| kernel.now += time);
 }
 
+pub fn set_timing(timing: Timing) {
+    with(|kernel| kernel.threads.timing = timing);
+}
+
 pub fn count(name: &str) {
     with(|kernel| kernel.count(name));
 }

@@ -31,7 +31,7 @@ mod places;
 mod tests;
 mod turns;
 
-pub use control::{Machine, Summary, calls, count, history, now, outside, pass_time, simulate};
+pub use control::{Machine, Summary, calls, count, history, now, outside, pass_time, set_timing, simulate};
 pub use kernel::disk::DiskFaults;
 pub use kernel::file::Content;
 pub use kernel::network::Link;
