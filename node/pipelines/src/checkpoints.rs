@@ -220,7 +220,10 @@ impl Checkpoints {
             (Err(_), None) => format!("it takes over {wait:?}"),
         };
         let message = format!("no checkpoint has the state from before this {reason}: {failure}");
-        Err(warning_of(pipeline, message, Some("to do without, write \"checkpoints: false\"".to_owned())))
+        // A stage that has lost its rows prevents them only until it is mended, probably by this change.
+        let is_lasting = flawed_stages(&self.node.snapshot(), &spec).is_empty();
+        let remedy = is_lasting.then(|| "to do without, write \"checkpoints: false\"".to_owned());
+        Err(warning_of(pipeline, message, remedy))
     }
 
     /// Returns the last checkpoint, if a build can reach the present state from it.
