@@ -49,6 +49,7 @@ ON_ROWS = """pipeline: rows
 topics: {rows: {config: {cleanup.policy: compact}}, hours: {}}
 stages: {count: {from: rows, plugin: builtin:aggregate, config: {by: g, window: 1h, values: {n: count}}, to: hours}}
 """
+COPY = "pipeline: copy\ntopics: {copied: {}}\nstages: {first: {from: sales, to: copied}}\n"
 # For the level of each old release: a file that it would misread, and the refusal.
 TOO_NEW = {
     1: (f"{PIPELINE}    idle: 1m\n", "needs cluster level 2"),
@@ -170,6 +171,16 @@ def succeed(ended):
     return ended.stdout + ended.stderr
 
 
+def check_history(new, old):
+    """The old release must read what the new one has noted of a deleted pipeline."""
+    succeed(new.apply(COPY))
+    succeed(new.run("pipeline", "flush", "copy"))
+    succeed(new.run("pipeline", "delete", "copy"))
+    until("the old release knows the deletion", lambda: "copy" not in old.run("status").stdout)
+    refused = old.apply(COPY.replace("first", "second"))
+    assert refused.returncode == 1 and '"was: first"' in refused.stderr, refused.stdout + refused.stderr
+
+
 def upgrade(brokers, old, new, rate):
     one, two, three = brokers
     for broker in brokers:
@@ -188,6 +199,8 @@ def upgrade(brokers, old, new, rate):
     assert refused.returncode == 1 and reason in refused.stderr, refused.stderr
     # Brokers of 0.3 and later can run the new aggregate.
     assert ("stays at its older release" in succeed(one.apply(PIPELINE))) == (level == 1)
+    if level == 4:
+        check_history(one, two)
 
     # While the level is deferred, a broker can go back.
     for broker, binary in [(two, new), (three, new), (two, old), (two, new)]:
