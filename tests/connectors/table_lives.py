@@ -145,6 +145,28 @@ def test_totals_start_over_with_new_topics_only_if_their_pipeline_was_deleted(no
 
 
 @not_in_gate
+def test_a_stage_stops_if_its_shuffle_was_deleted_with_records(node):
+    file = pipeline("waits", {"totals": totals(KEY)}, {"@totals": TABLE}, edition=2)
+    node.apply(file)
+    send(node, "waits.in", SALES.items())
+    expect_sums(node, "waits.totals", SALES)
+    node.run("pipeline", "pause", "waits/totals")
+    send(node, "waits.in", LATER.items())
+
+    def lag():
+        return next(of["lag"] for of in node.status()["stages"] if (of["pipeline"], of["stage"]) == ("waits", "totals"))
+
+    eventually(lag, "records wait in the shuffle")
+    node.run("pipeline", "delete", "waits")
+    node.run("topic", "delete", "__by.waits.totals")
+    node.apply(file)
+    expect_stop(node, "perhaps with records that it had not processed")
+    node.run("pipeline", "rebuild", "waits")
+    expect_sums(node, "waits.totals", SALES | LATER)
+    node.run("pipeline", "delete", "waits")
+
+
+@not_in_gate
 def test_a_query_stops_if_its_state_is_deleted_behind_its_workers(node):
     if not isinstance(node, Workers):
         skip("a state that is deleted under an applied pipeline", "Millstream's brokers refuse that")

@@ -172,7 +172,7 @@ impl Checkpoints {
             // A build from it would end the stop, and keep the wrong table.
             if let Some(stage) = flawed_stages(&self.node.snapshot(), &spec).first() {
                 return Err(TransferError::Failed(format!(
-                    "the table of stage {stage:?} must be computed again first"
+                    "the results of stage {stage:?} must be computed again first"
                 )));
             }
             let _taking = self.lock_of(pipeline).lock_owned().await;

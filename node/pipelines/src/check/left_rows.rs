@@ -8,6 +8,7 @@ use std::sync::Arc;
 use millstream_api::graph::NodeKind;
 use millstream_client::Cluster;
 use millstream_runtime::pipeline::{PipelineSpec, Problem};
+use millstream_runtime::stage::REPARTITION_PREFIX;
 
 use crate::backend::Snapshot;
 use crate::client_ids::RESET_CLIENT_ID;
@@ -92,7 +93,7 @@ pub(super) async fn check(
 async fn has_left_work(snapshot: &Snapshot, cluster: &Arc<Cluster>, old: &Part) -> bool {
     let mut topics = [old.stores(), old.to.clone()].concat();
     if matches!(has_offsets(snapshot, cluster, old).await, Ok(false)) {
-        topics.retain(|topic| old.changelogs().all(|changelog| changelog != *topic));
+        topics.retain(|topic| topic.starts_with(REPARTITION_PREFIX) || old.to.contains(topic));
     }
     has_records(snapshot, cluster, &topics).await
 }

@@ -49,7 +49,7 @@ impl NodeFlows {
         if let Some(flaw) = own.filter(|_| spec.edition > 1).and_then(|own| own.flaw(snapshot)) {
             let name = &stage.name;
             let message = format!(
-                "{flaw}, so its table would be wrong: to compute that again, run `millstream pipeline rebuild {pipeline}/{name}`, or pause the pipeline and run `millstream pipeline reset {pipeline} --to beginning`; to continue with it as it is, run `millstream pipeline acknowledge {pipeline}/{name}`"
+                "{flaw}, so its results would be wrong: to compute them again, run `millstream pipeline rebuild {pipeline}/{name}`, or pause the pipeline and run `millstream pipeline reset {pipeline} --to beginning`; to continue with them as they are, run `millstream pipeline acknowledge {pipeline}/{name}`"
             );
             return Some(Outdated { message, stops: true });
         }

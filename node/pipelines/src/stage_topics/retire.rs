@@ -15,10 +15,12 @@ use crate::attempts::ChangeLock;
 use crate::backend::TopicError;
 use crate::client_ids::client_id_of;
 use crate::dependencies::Dependencies;
+use crate::error::PipelineError;
 use crate::offsets::group_client;
 use crate::stage_topics::repartition::{CLIENT_ID, TRIMMED_SHUFFLE, unprocessed};
 use crate::stored::applied_specs;
 use crate::stored::document::PIPELINE;
+use crate::stored::lost_rows::release_shuffle;
 
 /// How long the old stages may take to stop on all brokers. The consumers of a broker that has died count as members
 /// until their session ends.
@@ -46,6 +48,8 @@ enum InUse {
     Unknown(#[from] ClientError),
     #[error("can't delete it: {0}")]
     NotDeleted(#[from] TopicError),
+    #[error("can't note its deletion: {}", .0.to_text())]
+    NotNoted(#[from] PipelineError),
 }
 
 /// Deletes the repartition topics that an earlier version of a pipeline needed, and that no pipeline needs now.
@@ -132,6 +136,7 @@ async fn delete_unused(
         (false, _) if is_wanted(node, topic) => Err(InUse::Wanted),
         (false, _) => {
             let trimmed = node.snapshot().version(TRIMMED_SHUFFLE, topic);
+            release_shuffle(node, pipeline, topic).await?;
             node.topics.delete(topic).await?;
             if trimmed > 0 {
                 // If the document stays, a reset only shuffles the input again without need.

@@ -11,7 +11,7 @@ use millstream_api::graph::NodeKind;
 use millstream_base::gather::Gather as _;
 use millstream_base::ids::BrokerId;
 use millstream_runtime::pipeline::PipelineSpec;
-use millstream_runtime::stage::StoredName;
+use millstream_runtime::stage::{REPARTITION_PREFIX, StoredName};
 use serde::{Deserialize, Serialize};
 
 use crate::backend::{Documents, Snapshot};
@@ -52,9 +52,10 @@ impl Build {
             None => spec.plan.as_ref().is_some_and(|plan| plan.kind_of(topic).is_some()),
         };
         let tables: Vec<String> = part.to.iter().filter(is_table).cloned().collect();
-        let changelogs = Vec::from_iter(part.changelogs());
+        let stores = part.stores();
+        let changelogs = stores.iter().filter(|topic| !topic.starts_with(REPARTITION_PREFIX));
         let with_id = |topic: &String| Some((topic.clone(), id_of(snapshot, topic)?));
-        let topic_ids = part.from.iter().chain(&tables).chain(&changelogs).filter_map(with_id).gather();
+        let topic_ids = part.from.iter().chain(&tables).chain(changelogs).filter_map(with_id).gather();
         // A reset deletes the shuffles first, and creates them last.
         let is_void = spec
             .pieces_of(&part.name)

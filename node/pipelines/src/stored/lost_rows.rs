@@ -2,12 +2,15 @@
 //!
 //! A stage writes only the rows that change. If it continued after somebody has deleted its table or its state, that table
 //! would lack rows or have low totals for ever. So in edition 2, it stops until it has written all rows again, or the user
-//! accepts the table. In edition 1, a script may delete these topics to keep only later rows.
+//! accepts the table. So does any stage whose shuffle was deleted, because records may have waited there.
+//!
+//! In edition 1, a script may delete these topics to keep only later rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use millstream_api::graph::NodeKind;
 use millstream_runtime::pipeline::PipelineSpec;
+use millstream_runtime::stage::REPARTITION_PREFIX;
 use serde::{Deserialize, Serialize};
 
 use crate::attempts::retry_overtaken;
@@ -45,8 +48,8 @@ impl Ids {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct OwnTopics {
     tables: BTreeMap<String, Ids>,
-    /// Only an `apply` compares these, because a reset or a build replaces them before it notes that.
-    changelogs: BTreeMap<String, Ids>,
+    /// Changelogs and shuffles. Only an `apply` compares these, because a reset or a build replaces them before it notes that.
+    stores: BTreeMap<String, Ids>,
     /// A reason to stop that an `apply` has found.
     flaw: Option<String>,
 }
@@ -60,11 +63,11 @@ impl OwnTopics {
         self.flaw.clone().or(of_table)
     }
 
-    fn deleted_changelog(&self, snapshot: &Snapshot, part: &Part) -> Option<String> {
+    fn deleted_store(&self, snapshot: &Snapshot, spec: &PipelineSpec, part: &Part) -> Option<String> {
         let is_deleted = |topic: &String| {
-            self.changelogs.get(topic).is_some_and(|ids| ids.has_present(snapshot, topic) != Some(true))
+            self.stores.get(topic).is_some_and(|ids| ids.has_present(snapshot, topic) != Some(true))
         };
-        part.changelogs().find(is_deleted)
+        stores_of(spec, part).into_iter().find(is_deleted)
     }
 
     fn accept(&mut self, snapshot: &Snapshot) {
@@ -82,10 +85,10 @@ impl OwnTopics {
                 self.tables.entry(topic.clone()).or_default().add_present(snapshot, topic);
             }
         }
-        let changelogs = Vec::from_iter(part.changelogs().filter(|_| has_state(spec, part)));
-        self.changelogs.retain(|topic, _| changelogs.contains(topic));
-        for topic in changelogs.iter().filter(|topic| exists(topic)) {
-            self.changelogs.entry(topic.clone()).or_default().add_present(snapshot, topic);
+        let stores = stores_of(spec, part);
+        self.stores.retain(|topic, _| stores.contains(topic));
+        for topic in stores.iter().filter(|topic| exists(topic)) {
+            self.stores.entry(topic.clone()).or_default().add_present(snapshot, topic);
         }
     }
 }
@@ -105,6 +108,14 @@ pub(crate) fn tables_of<'a>(spec: &'a PipelineSpec, part: &'a Part) -> impl Iter
     part.to.iter().filter(move |topic| part.query.as_ref().map_or(is_table(topic), |query| query.is_table))
 }
 
+/// A stage that writes events may lose its state: that is how a user lets it forget.
+fn stores_of(spec: &PipelineSpec, part: &Part) -> Vec<String> {
+    let needs_state = has_state(spec, part) && tables_of(spec, part).next().is_some();
+    let mut stores = part.stores();
+    stores.retain(|topic| needs_state || topic.starts_with(REPARTITION_PREFIX));
+    stores
+}
+
 fn known(history: &History, part: &Part) -> Option<OwnTopics> {
     let in_pipeline = |pipeline| history.own_topics.get(&key_of(pipeline, &part.stored_as));
     in_pipeline(&part.pipeline).or_else(|| in_pipeline(&part.stored_as.pipeline)).cloned()
@@ -119,12 +130,15 @@ pub(crate) async fn note_flaws(
     let history = History::of_all(&node.snapshot());
     for part in stages(spec).filter(|part| !document.rebuilds(&part.name)) {
         let Some(own) = known(&history, &part).filter(|own| own.flaw.is_none()) else { continue };
-        let deleted = || own.deleted_changelog(&node.snapshot(), &part).filter(|_| has_state(spec, &part));
+        let deleted = || own.deleted_store(&node.snapshot(), spec, &part);
         if deleted().is_some() {
             // Another worker may have created it a moment ago.
             let _ = node.topics.refresh().await;
         }
         let flaw = match deleted() {
+            Some(topic) if topic.starts_with(REPARTITION_PREFIX) => {
+                format!("topic {topic} was deleted, perhaps with records that it had not processed")
+            }
             Some(topic) => format!("its state in topic {topic} was deleted"),
             None if returns_with_other_plan(node, &history, (spec, document), &part) => {
                 "it was removed, and has returned with other settings or to inputs with other keys".to_owned()
@@ -186,7 +200,7 @@ pub(crate) async fn note_topics(
             if accepted.contains(&part.name) {
                 own.accept(snapshot);
             }
-            own_history.own_topics.extend((!own.tables.is_empty()).then_some((key, own)));
+            own_history.own_topics.extend((own != OwnTopics::default()).then_some((key, own)));
         }
         // A removed stage may return, as long as the history knows it.
         let keys = own_history.parts.iter().map(|part| key_of(&spec.name, &part.stored_as));
@@ -195,13 +209,24 @@ pub(crate) async fn note_topics(
     retry_overtaken(|| change_history(&*node.documents, &spec.name, note)).await
 }
 
+/// Notes that a shuffle may be deleted, because all its records are processed.
+pub(crate) async fn release_shuffle(
+    node: &Dependencies,
+    pipeline: &str,
+    topic: &str,
+) -> Result<(), PipelineError> {
+    let release =
+        |history: &mut History| history.own_topics.values_mut().for_each(|own| _ = own.stores.remove(topic));
+    change_history(&*node.documents, pipeline, release).await
+}
+
 /// True if a stage has no offsets, no rows, and no state that it would continue.
 async fn starts_over(node: &Dependencies, spec: &PipelineSpec, part: &Part) -> bool {
     let (snapshot, cluster) = (&node.snapshot(), &node.cluster(RESET_CLIENT_ID));
     let mut topics = part.stores();
     // One that returns without offsets and with empty shuffles forgets its state.
     if !is_applied(snapshot, part) {
-        topics.retain(|topic| part.changelogs().all(|changelog| changelog != *topic));
+        topics.retain(|topic| topic.starts_with(REPARTITION_PREFIX));
     }
     topics.extend(tables_of(spec, part).cloned());
     matches!(has_offsets(snapshot, cluster, part).await, Ok(false))

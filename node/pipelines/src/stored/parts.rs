@@ -231,10 +231,6 @@ impl Part {
         topics
     }
 
-    pub(crate) fn changelogs(&self) -> impl Iterator<Item = String> {
-        self.stores().into_iter().filter(|topic| !topic.starts_with(REPARTITION_PREFIX))
-    }
-
     /// True for a source, a stage and a sink.
     pub(crate) fn has_progress(&self) -> bool {
         !self.group.is_empty()
