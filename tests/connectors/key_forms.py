@@ -195,6 +195,33 @@ def test_the_first_edition_joins_keys_by_value_and_keeps_their_bytes(node):
 
 
 @not_in_gate
+def test_keys_keep_their_columns_behind_plugins_that_could_convert_them(node):
+    node.secret("pseudonyms", "0123456789abcdef")
+    schema = {"schema": {"format": "json", "text": json.dumps({"type": "object"})}}
+    codec = [builtin(name, subject="any-value") for name in ("encode", "decode")]
+    hide = [{"plugin": "hide", "config": {"fields": ["name"]}}]
+    sales = [{"shop": 1, "day": 2, "k": "x", "total": 10}, {"shop": 2, "day": 1, "k": '"x"', "total": 50}]
+    for name, edition, plugins in (("codec1", 1, codec), ("codec2", 2, codec), ("hidden", 2, hide)):
+        stages = {"texts": totals("k"), "own": totals("k"), "listed": {"by": ["day", "shop"]}}
+        stages["sums"] = totals(["shop", "day"])
+        for table in ("texts", "listed"):
+            stages[f"{table}2"] = {"from": f"@{table}", "plugins": plugins}
+        stages |= {"by_text": join("texts2", "own"), "by_name": join("listed2", "sums")}
+        file = pipeline(name, stages, {"any": schema, "@listed": TABLE}, edition=edition)
+        if plugins is hide:
+            file["plugins"] = {"hide": {"file": "builtin:pseudonymize", "grants": {"secrets": "pseudonyms"}}}
+        node.apply(file)
+        send(node, f"{name}.in", enumerate(sales))
+        for topic in ["by_text", "by_name"][:edition]:
+
+            def found(topic=f"{name}.{topic}"):
+                return sorted((row["a"]["total"], row["b"]["total"]) for row in rows(node, topic).values())
+
+            until_equal(found, [(10, 10), (50, 50)], f"{name}.{topic}")
+        node.run("pipeline", "delete", name)
+
+
+@not_in_gate
 def test_groups_that_look_like_json_stay_apart_in_a_join(node):
     groups = ["x", '"x"', "7", '{"id":7}', '["1"]']
     for edition in (1, 2):

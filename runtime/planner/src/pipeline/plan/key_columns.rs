@@ -164,8 +164,11 @@ fn joins_by_time(plugin: &Description) -> bool {
     plugin.joins && plugin.groups == Some(Groups::Key)
 }
 
-fn keeps_keys(plugin: &Description) -> bool {
-    plugin.keys == Keys::Kept
+/// True if the keys behind a plugin have the same columns. In the first edition, any conversion but an encoding may be meant
+/// to give a key the form that a producer writes.
+fn keeps_keys(plugin: &Description, edition: u8) -> bool {
+    let is_same = edition > 1 || plugin.encodes || plugin.decodes;
+    (plugin.keys == Keys::Kept || (plugin.keys == Keys::Converted && is_same))
         && (maps_rows(plugin) || matches!(plugin.groups, Some(Groups::Key | Groups::Equal(_))))
 }
 
@@ -179,7 +182,7 @@ impl JoinKey {
     ) -> Option<Self> {
         let plugins = facts.descriptions.get(&part.name)?;
         let at = plugins.iter().position(|plugin| plugin.groups.is_some())?;
-        let keeps_keys = plugins[..at].iter().all(keeps_keys);
+        let keeps_keys = plugins[..at].iter().all(|plugin| keeps_keys(plugin, spec.edition));
         let of_topic = |topic: &String| of_topic(topic).filter(|_| keeps_keys);
         match &plugins[at].groups {
             Some(Groups::Tables { everywhere: None }) => Self::with_common(part, of_topic),
@@ -471,8 +474,10 @@ impl<'a> Pipelines<'a> {
             names.sort_by_key(|name| columns.iter().position(|column| column.name == *name));
             return KeyColumns::new(names, Form::Object);
         }
+        let edition = self.own.0.edition;
         let mut plugins = part.plugins.iter().zip(facts.descriptions.get(&part.name)?).take(plugins).rev();
-        let Some((used, plugin)) = plugins.find(|(_, plugin)| joins_by_time(plugin) || !keeps_keys(plugin))
+        let Some((used, plugin)) =
+            plugins.find(|(_, plugin)| joins_by_time(plugin) || !keeps_keys(plugin, edition))
         else {
             return match &part.from[..] {
                 _ if part.reading.changes_keys => {
