@@ -14,6 +14,18 @@ LATER = {n: {"shop": 9, "day": n % 2, "total": n} for n in range(100, 104)}
 QUERY = {"sql": 'SELECT shop, day, sum(total) AS total FROM "@in" GROUP BY shop, day'}
 
 
+class StartedWorkers(Workers):
+    """A worker is ready before it applies its file. A late apply would create what a test has just deleted."""
+
+    def __init__(self):
+        super().__init__()
+        self.variables["MILLSTREAM_LOG"] = "warn,millstream::audit=info"
+
+    def start_worker(self, admin):
+        super().start_worker(admin)
+        self.workers[-1].wait_until_ready('path="/v1/pipelines" outcome="done"')
+
+
 def at_least(total):
     return builtin("jq", program=f"select(.total >= {total})")
 
@@ -270,7 +282,7 @@ def main():
     tests = [test for name, test in globals().items() if name.startswith("test_")]
     for platform in chosen_platforms():
         print(f"on {platform}", flush=True)
-        with {"node": Node, "cluster": Cluster, "workers": Workers}[platform]() as node:
+        with {"node": Node, "cluster": Cluster, "workers": StartedWorkers}[platform]() as node:
             run_tests(tests, node)
 
 
