@@ -169,7 +169,8 @@ impl Checkpoints {
         Box::pin(async move {
             let spec = applied_spec(&self.node.snapshot(), pipeline)?;
             require_support(&self.node, &spec).await?;
-            // A build from it would end the stop, and keep the wrong table.
+            // A build from it would end the stop, and keep the wrong table. A worker may not have seen the deletion yet.
+            self.node.topics.refresh().await?;
             if let Some(stage) = flawed_stages(&self.node.snapshot(), &spec).first() {
                 return Err(TransferError::Failed(format!(
                     "the results of stage {stage:?} must be computed again first"
