@@ -113,7 +113,7 @@ impl Inspector<'_> {
     }
 
     /// Returns the ends that the broker tells of the changelogs that it leads.
-    fn changelog_ends(&mut self, leaders: &Leaders) -> Result<Vec<((String, i32), i64)>, Failure> {
+    fn changelog_ends(&mut self, leaders: &Leaders) -> Result<BTreeMap<(String, i32), i64>, Failure> {
         let led = leaders.iter().filter(|(_, of)| of.leader == self.broker.id).map(|(of, _)| of);
         let latest = |(name, index): &(String, i32)| ListOffsetsTopic {
             name: name.clone().into(),
@@ -125,7 +125,7 @@ impl Inspector<'_> {
         };
         let topics = Vec::from_iter(led.filter(|(name, _)| name.starts_with(CHANGELOGS)).map(latest));
         if topics.is_empty() {
-            return Ok(Vec::new());
+            return Ok(BTreeMap::new());
         }
         let request = ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() };
         self.client.call(Target::Broker(self.broker.id), 7, &request, |answer| {
