@@ -7,9 +7,10 @@ use millstream_api::pipelines::AcknowledgeOutcome;
 
 use crate::backend::DocumentError;
 use crate::error::{PauseError, PipelineError};
+use crate::lost_rows::note_topics;
 use crate::pauses::stages;
 use crate::pipelines::Pipelines;
-use crate::stored::lost_rows::{flawed_stages, note_topics};
+use crate::stored::own_topics::flawed_stages;
 use crate::stored::{applied_spec, effective_pauses, unit_of};
 
 impl Pipelines {

@@ -23,6 +23,7 @@ use crate::check::copies::Copies;
 use crate::check::diagnostics::is_checked_by_apply;
 use crate::check::{Checked, FileOptions, add_problems};
 use crate::error::PipelineError;
+use crate::lost_rows;
 use crate::pipelines::Pipelines;
 use crate::plugins::store::Unused;
 use crate::problems::warning_of;
@@ -32,7 +33,7 @@ use crate::stored::builds::{query_topics, remember_builds};
 use crate::stored::document::{Basis, PIPELINE, PipelineDocument};
 use crate::stored::history::remember_parts;
 use crate::stored::rebuilds::{Rebuild, make_way};
-use crate::stored::{applied_specs, caught_up, find_spec, lost_rows};
+use crate::stored::{applied_specs, caught_up, find_spec};
 
 /// A kind of documents of which none is ever written.
 const BARRIER: &str = "pipeline-barrier";

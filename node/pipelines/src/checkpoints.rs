@@ -34,7 +34,7 @@ use crate::problems::warning_of;
 use crate::stored::checkpoints::{CHECKPOINT, Checkpoint};
 use crate::stored::document::PipelineDocument;
 use crate::stored::earlier::{EARLIER_MAX, forget_documents, keep_document};
-use crate::stored::lost_rows::flawed_stages;
+use crate::stored::own_topics::flawed_stages;
 use crate::stored::parts::Part;
 use crate::stored::rebuilds::Rebuild;
 use crate::stored::works::work_of_all;

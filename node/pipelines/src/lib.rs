@@ -68,6 +68,7 @@ mod inputs;
 mod inspect;
 mod kafka;
 mod key_writers;
+mod lost_rows;
 pub mod no_topics;
 mod offsets;
 mod pauses;

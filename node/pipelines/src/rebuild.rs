@@ -24,6 +24,7 @@ use crate::attempts::{RETRY_WAIT_MIN, run_to_completion};
 use crate::backend::TopicError;
 use crate::client_ids::RESET_CLIENT_ID;
 use crate::error::{PipelineError, ResetError};
+use crate::lost_rows::note_topics;
 use crate::offsets::{RETRY_TIME_MAX, commit, group_client, has_records, partitions_of};
 use crate::pipelines::Pipelines;
 use crate::problems::warning_of;
@@ -32,7 +33,6 @@ use crate::stage_topics::{self, growth, repartition};
 use crate::stored::builds::{Succession, successions};
 use crate::stored::document::{PIPELINE, Rebuilding};
 use crate::stored::history::{History, change_history};
-use crate::stored::lost_rows::note_topics;
 use crate::stored::parts::Part;
 use crate::stored::{applied_specs, effective_pauses, pauses_of, read_document, rebuilding_of};
 

@@ -32,6 +32,7 @@ use tokio::sync::OwnedMutexGuard;
 use crate::attempts::{ChangeGuard, Permit, run_to_completion};
 use crate::client_ids::{PRINCIPAL, RESET_CLIENT_ID, TRANSACTIONAL_ID_PREFIX};
 use crate::error::{PauseError, PipelineError, ResetError};
+use crate::lost_rows::note_topics;
 use crate::offsets::{RETRY_TIME_MAX, commit, group_client, partitions_of, reset_targets};
 use crate::pauses::stages;
 use crate::pipelines::Pipelines;
@@ -40,7 +41,6 @@ use crate::reset::results::{OldResults, count_tombstones, find_old_results};
 use crate::reset::totals::LeftBehind;
 use crate::stage_topics::{changelogs, growth, repartition};
 use crate::stored::document::PAUSES;
-use crate::stored::lost_rows::note_topics;
 use crate::stored::rebuilds::Rebuild;
 use crate::stored::{applied_spec, caught_up, effective_pauses, has_changelog, rebuilding_of, unit_of};
 

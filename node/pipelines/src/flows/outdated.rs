@@ -9,7 +9,7 @@ use super::NodeFlows;
 use crate::backend::{Neighbours, Snapshot};
 use crate::stored::document::PIPELINE;
 use crate::stored::history::{HISTORY, History, state_id};
-use crate::stored::lost_rows::key_of;
+use crate::stored::own_topics::key_of;
 
 /// The age at which they are searched again although no pipeline has changed: a topic may be compacted by now.
 const AGE_MAX: Duration = Duration::from_secs(30);

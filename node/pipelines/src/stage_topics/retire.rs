@@ -16,11 +16,11 @@ use crate::backend::TopicError;
 use crate::client_ids::client_id_of;
 use crate::dependencies::Dependencies;
 use crate::error::PipelineError;
+use crate::lost_rows::release_shuffle;
 use crate::offsets::group_client;
 use crate::stage_topics::repartition::{CLIENT_ID, TRIMMED_SHUFFLE, unprocessed};
 use crate::stored::applied_specs;
 use crate::stored::document::PIPELINE;
-use crate::stored::lost_rows::release_shuffle;
 
 /// How long the old stages may take to stop on all brokers. The consumers of a broker that has died count as members
 /// until their session ends.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::backend::{DocumentError, Documents, Snapshot};
 use crate::error::PipelineError;
-use crate::stored::lost_rows::OwnTopics;
+use crate::stored::own_topics::OwnTopics;
 use crate::stored::parts::{Ending, Part};
 use crate::stored::works::{planned_work, written_work};
 use crate::stored::{applied_specs, read_document};
@@ -51,7 +51,7 @@ pub(crate) struct History {
     /// By the id of a topic whose rows a rebuild has deleted, the offsets at which the new rows of its partitions begin.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) cleared: BTreeMap<String, BTreeMap<i32, i64>>,
-    /// By the [key](super::lost_rows::key_of) of a stage.
+    /// By the [key](super::own_topics::key_of) of a stage.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) own_topics: BTreeMap<String, OwnTopics>,
     /// By the id of a topic, the traces of the earlier versions that have written it.
