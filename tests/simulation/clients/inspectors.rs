@@ -32,7 +32,7 @@ const REST_INTERVAL: Duration = Duration::from_millis(2);
 const NAMES: [&str; 3] = ["c", "a", "b"];
 const LATEST: i64 = -1;
 
-/// What a broker's metadata says, by the name of a topic and the index of a partition.
+/// The leader of each partition in a broker's metadata, by topic name and partition index.
 type Leaders = BTreeMap<(String, i32), Leadership>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
