@@ -17,7 +17,7 @@ use simulated_machines::{count, now};
 use crate::admin;
 use crate::clients::{GROUP, PAYER};
 use crate::cluster::{Broker, Cluster};
-use crate::history::{EVENTS, OFFSETS, PAYMENTS, ROWS};
+use crate::history::{COPIES, EVENTS, OFFSETS, PAYMENTS, ROWS};
 use crate::kafka::{Client, Failure, Record, Target, check};
 use crate::story::{PATIENCE, World, eventually, until_ready};
 
@@ -72,6 +72,10 @@ pub(crate) fn after_round(world: &World) {
     let inputs = read_inputs(cluster, &mut client);
     records::check_history(&world.history.lock(), &inputs);
     records::check_offset_of_transactions(world, &mut client, &inputs);
+    if let Some(delivery) = world.settings.copier {
+        let copies = eventually(cluster, "the copies can't be read", || read_topic(&mut client, COPIES));
+        records::check_copies(&world.history.lock(), &copies, delivery);
+    }
     for topic in [EVENTS, PAYMENTS] {
         eventually(cluster, "replicas differ", || are_replicas_equal(&mut client, topic, &inputs[topic]));
     }

@@ -2,6 +2,7 @@
 //!
 //! A client panics at an answer that Kafka's promises rule out.
 
+mod copier;
 mod inspectors;
 mod members;
 mod producers;
@@ -46,6 +47,9 @@ pub(crate) fn start(world: &Arc<World>, round: usize) -> Vec<(String, JoinHandle
     }
     if world.settings.has_transactions {
         spawn("the producer of transactions".to_owned(), Box::new(transactions::run));
+    }
+    if let Some(delivery) = world.settings.copier {
+        spawn("the copier".to_owned(), Box::new(move |world| copier::run(world, round, delivery)));
     }
     for member in (0..members::MEMBERS).filter(|_| world.settings.has_group) {
         spawn(format!("member {member} of the group"), Box::new(move |world| members::run(world, member)));

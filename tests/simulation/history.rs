@@ -13,6 +13,8 @@ pub(crate) const EVENTS: &str = "events";
 pub(crate) const ROWS: &str = "rows";
 /// Has transactions.
 pub(crate) const PAYMENTS: &str = "payments";
+/// Has the numbers that the copier writes. Their key is its round.
+pub(crate) const COPIES: &str = "copies";
 /// The topics of the coordinators, and the beginning of those with the state of stages.
 pub(crate) const OFFSETS: &str = "__consumer_offsets";
 pub(crate) const TRANSACTIONS: &str = "__transaction_state";
@@ -24,6 +26,8 @@ pub(crate) struct History {
     pub(crate) acknowledged: Vec<Acknowledged>,
     /// The records that the readers have fetched, by their offsets.
     pub(crate) seen: BTreeMap<Partition, BTreeMap<i64, Record>>,
+    /// By round and partition: how many numbers the copier has committed.
+    pub(crate) copies: BTreeMap<(usize, i32), i64>,
     /// By their numbers.
     pub(crate) transactions: Vec<Transaction>,
     /// The offset that these have committed may have expired.

@@ -69,6 +69,10 @@ pub(crate) struct ProducerId {
     pub(crate) epoch: i16,
 }
 
+impl ProducerId {
+    pub(crate) const NONE: Self = Self { id: -1, epoch: -1 };
+}
+
 pub(crate) struct Client<'a> {
     cluster: &'a Cluster,
     pub(crate) random: SmallRng,

@@ -103,7 +103,7 @@ fn write_names(client: &mut Client<'_>, names: impl Iterator<Item = (i64, String
         key: group.to_string(),
         value: Some(json!(name).to_string()),
     };
-    let batch = batch_of(&Vec::from_iter(names.map(record)), ProducerId { id: -1, epoch: -1 }, -1, false);
+    let batch = batch_of(&Vec::from_iter(names.map(record)), ProducerId::NONE, -1, false);
     client.call(Target::Leader((NAMES, 0)), 11, &produce_request((NAMES, 0), &batch, None), base_offset)
 }
 

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use millstream_runtime::stage::Delivery;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -53,6 +54,7 @@ pub(crate) struct Settings {
     pub(crate) moved_topics: &'static str,
     pub(crate) has_transactions: bool,
     pub(crate) has_group: bool,
+    pub(crate) copier: Option<Delivery>,
     pub(crate) has_tiering: bool,
     /// The parts of [`crate::pipeline`] that run.
     pub(crate) stages: Vec<&'static str>,
@@ -165,6 +167,7 @@ impl Settings {
             moved_topics: "",
             has_transactions: random.random(),
             has_group: random.random(),
+            copier: one_of(random, &[None, None, Some(Delivery::ExactlyOnce), Some(Delivery::AtLeastOnce)]),
             has_tiering: random.random_bool(0.3),
             stages: if random.random_bool(0.6) {
                 some_of(random, &crate::pipeline::PARTS)

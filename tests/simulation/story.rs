@@ -12,7 +12,7 @@ use rand::RngExt as _;
 use simulated_machines::{Link, Machine, Timing, count, now, outside, pass_time, set_timing, simulate};
 
 use crate::cluster::{Broker, Cluster};
-use crate::history::{EVENTS, History, PAYMENTS, ROWS};
+use crate::history::{COPIES, EVENTS, History, PAYMENTS, ROWS};
 use crate::kafka::{Client, Failure, REQUEST_TIMEOUT_MS, Target, check};
 use crate::runner::Report;
 use crate::services::Services;
@@ -198,7 +198,8 @@ impl World {
     fn prepare(&self) {
         until_ready(&self.cluster);
         let mut client = Client::new(&self.cluster);
-        for topic in [EVENTS, ROWS, PAYMENTS, pipeline::NAMES] {
+        let copies = self.settings.copier.map(|_| COPIES);
+        for topic in [EVENTS, ROWS, PAYMENTS, pipeline::NAMES].into_iter().chain(copies) {
             eventually(&self.cluster, "a topic is not created", || match self.create(&mut client, topic) {
                 Err(Failure::Code(ErrorCode::TOPIC_ALREADY_EXISTS)) => Ok(()),
                 created => created.map_err(|failure| format!("{topic}: {failure:?}")),
@@ -217,7 +218,7 @@ impl World {
     fn create(&self, client: &mut Client<'_>, name: &'static str) -> Result<(), Failure> {
         let settings = &self.settings;
         let mut configs = match name {
-            EVENTS | PAYMENTS => vec![("retention.ms", "-1")],
+            EVENTS | PAYMENTS | COPIES => vec![("retention.ms", "-1")],
             _ => vec![("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01")],
         };
         if settings.has_tiering && [EVENTS, PAYMENTS].contains(&name) {

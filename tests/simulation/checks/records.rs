@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millstream_runtime::stage::Delivery;
+
 use super::{Inputs, Log, describe, records_of, table_of};
 use crate::clients::{PAYER, PAYER_OFFSET};
 use crate::history::{Acknowledged, EVENTS, History, PAYMENTS, ROWS, Transaction};
@@ -48,6 +50,26 @@ pub(super) fn check_acknowledged<'a>(batches: impl Iterator<Item = &'a Acknowled
             before < Some(first),
             "the batch at offset {first} of {partition:?} has overtaken an earlier one"
         );
+    }
+}
+
+/// The numbers of each round must have no gap. Without transactions, they may begin again at an earlier one.
+pub(super) fn check_copies(history: &History, log: &Log, delivery: Delivery) {
+    let mut ends = BTreeMap::new();
+    for (partition, records) in (0..).zip(log) {
+        for (offset, Record { key, value }) in records {
+            let round: usize = key.parse().expect("the key is a round");
+            let number: i64 = value.as_deref().and_then(|of| of.parse().ok()).expect("it is a number");
+            let end = ends.entry((round, partition)).or_insert(0);
+            assert!(
+                number == *end || (number < *end && delivery == Delivery::AtLeastOnce),
+                "partition {partition} of the copies has {number} in the place of {end}, at offset {offset}"
+            );
+            *end = (number + 1).max(*end);
+        }
+    }
+    for (of, committed) in &history.copies {
+        assert!(ends.get(of) >= Some(committed), "committed copies are lost in round and partition {of:?}");
     }
 }
 
