@@ -24,6 +24,8 @@ pub(crate) const CHANGELOGS: &str = "__state.";
 pub(crate) struct History {
     /// The acknowledged batches of each idempotent producer and partition, in their order.
     pub(crate) acknowledged: Vec<Acknowledged>,
+    /// The last one in the events, by partition and producer id. Only for the ids that have not expired.
+    pub(crate) last_events: BTreeMap<(i32, i64), LastBatch>,
     /// The records that the readers have fetched, by their offsets.
     pub(crate) seen: BTreeMap<Partition, BTreeMap<i64, Record>>,
     /// By round and partition: how many numbers the copier has committed.
@@ -52,6 +54,13 @@ pub(crate) struct Acknowledged {
     /// Is unknown if the broker has only said that it has the batch already.
     pub(crate) base_offset: Option<i64>,
     pub(crate) records: Vec<Record>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LastBatch {
+    pub(crate) base_offset: i64,
+    /// That of its first record.
+    pub(crate) sequence: i32,
 }
 
 pub(crate) struct Transaction {

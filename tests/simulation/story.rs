@@ -256,8 +256,9 @@ impl World {
         pass_time(monotonic);
         let own = Machine::current().into_iter();
         self.machines().chain(own).for_each(|machine| machine.set_clock_error_ms(self.clock_ahead_ms()));
-        // The offsets of groups may have expired.
+        // Producer ids and the offsets of groups may have expired.
         let mut history = self.history.lock();
+        history.last_events.clear();
         history.commits.values_mut().for_each(|commits| commits.acknowledged = None);
         history.transactions_before_weeks = history.transactions.len();
     }

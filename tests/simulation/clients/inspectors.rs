@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use millstream_wire::ErrorCode;
 use millstream_wire::describe_groups_request::DescribeGroupsRequest;
+use millstream_wire::describe_producers_request::{DescribeProducersRequest, TopicRequest};
 use millstream_wire::describe_transactions_request::DescribeTransactionsRequest;
 use millstream_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use millstream_wire::metadata_request::MetadataRequest;
@@ -19,8 +20,8 @@ use simulated_machines::count;
 use uuid::Uuid;
 
 use crate::cluster::Broker;
-use crate::history::{CHANGELOGS, OFFSETS, TRANSACTIONS};
-use crate::kafka::{Client, Failure, Target};
+use crate::history::{CHANGELOGS, EVENTS, OFFSETS, TRANSACTIONS};
+use crate::kafka::{Client, Failure, Target, check};
 use crate::log;
 use crate::settings::about;
 use crate::story::World;
@@ -34,12 +35,20 @@ const LATEST: i64 = -1;
 
 /// The leader of each partition in a broker's metadata, by topic name and partition index.
 type Leaders = BTreeMap<(String, i32), Leadership>;
+type Ends = BTreeMap<(String, i32), i64>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Leadership {
     topic_id: Uuid,
     leader: i32,
     epoch: i32,
+}
+
+#[derive(PartialEq, Eq)]
+enum Inspection {
+    Passed,
+    /// The broker got new metadata while it was busy. Races lie there, so it is inspected again at once.
+    Outdated,
 }
 
 struct Inspector<'a> {
@@ -53,32 +62,34 @@ pub(super) fn run(world: &World, broker: &Broker) {
     log::wake_at_lines_of(broker.machine);
     while world.has_load() {
         // A broker that does not answer is inspected the next time.
-        let _ = inspector.inspect();
-        park_timeout(about(&mut inspector.client.random, INTERVAL));
+        if inspector.inspect() != Ok(Inspection::Outdated) {
+            park_timeout(about(&mut inspector.client.random, INTERVAL));
+        }
     }
 }
 
 impl Inspector<'_> {
-    fn inspect(&mut self) -> Result<(), Failure> {
+    fn inspect(&mut self) -> Result<Inspection, Failure> {
         let process = self.broker.running_process().ok_or(Failure::NoAnswer)?;
         let leaders = self.leaders()?;
         self.check_epochs(&leaders);
         let ends_before = self.world.history.lock().changelog_ends.clone();
-        let ends = self.changelog_ends(&leaders)?;
+        let ends = self.ends(&leaders)?;
+        let mut wrong = self.forgotten_producers(&ends)?;
         // Now it has had the time to apply that metadata.
         while !self.broker.machine.is_at_rest() {
             sleep(REST_INTERVAL);
         }
-        let mut wrong = self.wrong_leaders(&leaders)?;
+        wrong.extend(self.wrong_leaders(&leaders)?);
         wrong.extend(self.wrong_coordinators(&leaders)?);
         if self.leaders()? != leaders || self.broker.running_process() != Some(process) {
-            return Ok(());
+            return Ok(Inspection::Outdated);
         }
         count("check: inspected a broker");
         let id = self.broker.id;
         assert!(wrong.is_empty(), "broker {id} does not act as its metadata says: {wrong:?}");
         // A stage that is told an old end continues with old state.
-        for (of, end) in ends {
+        for (of, end) in ends.into_iter().filter(|((name, _), _)| name.starts_with(CHANGELOGS)) {
             let changelog = (leaders[&of].topic_id, of.1);
             let before = ends_before.get(&changelog).copied().unwrap_or(0);
             assert!(end >= before, "broker {id} says that {of:?} ends at {end}, but it had reached {before}");
@@ -86,7 +97,7 @@ impl Inspector<'_> {
             let known = history.changelog_ends.entry(changelog).or_default();
             *known = end.max(*known);
         }
-        Ok(())
+        Ok(Inspection::Passed)
     }
 
     fn leaders(&mut self) -> Result<Leaders, Failure> {
@@ -112,8 +123,8 @@ impl Inspector<'_> {
         }
     }
 
-    /// Returns the ends that the broker tells of the changelogs that it leads.
-    fn changelog_ends(&mut self, leaders: &Leaders) -> Result<BTreeMap<(String, i32), i64>, Failure> {
+    /// Returns the ends that the broker tells of the changelogs and the events that it leads.
+    fn ends(&mut self, leaders: &Leaders) -> Result<Ends, Failure> {
         let led = leaders.iter().filter(|(_, of)| of.leader == self.broker.id).map(|(of, _)| of);
         let latest = |(name, index): &(String, i32)| ListOffsetsTopic {
             name: name.clone().into(),
@@ -123,7 +134,8 @@ impl Inspector<'_> {
                 timestamp: LATEST,
             }],
         };
-        let topics = Vec::from_iter(led.filter(|(name, _)| name.starts_with(CHANGELOGS)).map(latest));
+        let wanted = led.filter(|(name, _)| name.starts_with(CHANGELOGS) || name == EVENTS);
+        let topics = Vec::from_iter(wanted.map(latest));
         if topics.is_empty() {
             return Ok(BTreeMap::new());
         }
@@ -134,6 +146,29 @@ impl Inspector<'_> {
                 .map(|of| ((of.name.into(), of.partitions[0].partition_index), of.partitions[0].offset))
                 .collect())
         })
+    }
+
+    /// Describes the acknowledged batches that it has, and would not recognise if they came again.
+    fn forgotten_producers(&mut self, ends: &Ends) -> Result<Vec<String>, Failure> {
+        let mut batches = self.world.history.lock().last_events.clone();
+        batches.retain(|(index, _), last| ends.get(&(EVENTS.to_owned(), *index)) > Some(&last.base_offset));
+        if batches.is_empty() {
+            return Ok(Vec::new());
+        }
+        let partition_indexes = batches.keys().map(|(index, _)| *index).collect();
+        let topics = vec![TopicRequest { name: EVENTS.into(), partition_indexes }];
+        let request = DescribeProducersRequest { topics };
+        let known = self.client.call(Target::Broker(self.broker.id), 0, &request, |answer| {
+            let mut known = BTreeMap::new();
+            for of in &answer.topics[0].partitions {
+                check(of.error_code)?;
+                let producers = of.active_producers.iter();
+                known.extend(producers.map(|it| ((of.partition_index, it.producer_id), it.last_sequence)));
+            }
+            Ok(known)
+        })?;
+        batches.retain(|of, last| known.get(of) < Some(&last.sequence));
+        Ok(batches.iter().map(|(of, last)| format!("partition and producer {of:?} lack {last:?}")).collect())
     }
 
     /// Describes the partitions that it should lead and doesn't, and the reverse.

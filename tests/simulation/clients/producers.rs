@@ -4,13 +4,14 @@ use std::collections::VecDeque;
 use std::thread::sleep;
 use std::time::Duration;
 
+use millstream_record::RecordBatch;
 use millstream_runtime::partitioner::Partitioner;
 use millstream_wire::ErrorCode;
 use millstream_wire::init_producer_id_request::InitProducerIdRequest;
 use rand::RngExt as _;
 
 use super::value;
-use crate::history::{Acknowledged, ROWS};
+use crate::history::{Acknowledged, EVENTS, LastBatch, ROWS};
 use crate::kafka::{
     Client, Failure, Partition, ProducerId, Record, Target, base_offset, batch_of, check, produce_request,
 };
@@ -113,7 +114,12 @@ fn deliver(
                 }
                 Err(_) => break,
             };
-            let (_, records) = batches.pop_front().expect("each answer has a batch");
+            let (batch, records) = batches.pop_front().expect("each answer has a batch");
+            if let (Some(base_offset), (EVENTS, index)) = (base_offset, partition) {
+                let batch = RecordBatch::batches(&batch).flatten().next().expect("it is whole");
+                let last = LastBatch { base_offset, sequence: batch.base_sequence() };
+                world.history.lock().last_events.insert((index, batch.producer_id()), last);
+            }
             tracing::debug!(
                 ?partition,
                 producer,
