@@ -15,8 +15,6 @@ use crate::settings::{Weather, about, one_of, random};
 use crate::story::World;
 use crate::{checks, log};
 
-/// The mean durations of a fault, from less than a heartbeat to more than each timeout of the brokers.
-const DURATIONS_MS: [u64; 6] = [100, 1000, 2500, 5000, 12_000, 30_000];
 /// How often the faults look for nodes that have exited, to start them again as systemd would.
 const STEP: Duration = Duration::from_millis(200);
 const STARVATION_MAX: Duration = Duration::from_secs(8);
@@ -47,6 +45,8 @@ pub(crate) enum Fault {
     FailedSync,
     WrongClock,
     FailingServices,
+    /// A broker loses the local state of its stages and the copies of their tables, and must read their topics again.
+    LostState,
     /// A byte of a segment or of a stage's local state changes.
     DamagedFile,
     /// A broker loses its log dirs, and keeps its metadata.
@@ -56,7 +56,7 @@ pub(crate) enum Fault {
 
 impl Fault {
     pub(crate) const OF_VICTIM: [Self; 3] = [Self::DamagedFile, Self::LostLogs, Self::LostDisk];
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 18] = [
         Self::HoldConnections,
         Self::Kill,
         Self::Stop,
@@ -74,6 +74,7 @@ impl Fault {
         Self::FailedSync,
         Self::WrongClock,
         Self::FailingServices,
+        Self::LostState,
     ];
 }
 
@@ -159,7 +160,7 @@ impl<'a> Faults<'a> {
     fn begin(&mut self, broker: Option<&'a Broker>) {
         let Self { world, random, .. } = self;
         let Some(&fault) = world.settings.faults.choose(random) else { return };
-        let (world, mean) = (*world, Duration::from_millis(one_of(random, &DURATIONS_MS)));
+        let (world, mean) = (*world, Duration::from_millis(one_of(random, world.settings.fault_times_ms)));
         let victim = world
             .settings
             .victim
@@ -175,6 +176,7 @@ impl<'a> Faults<'a> {
             Fault::Kill => return self.take_down(broker, Broker::kill, end),
             Fault::Stop => return self.take_down(broker, Broker::ask_to_stop, end),
             Fault::PowerCut => return self.take_down(broker, Broker::cut_power, end),
+            Fault::LostState => return self.take_down(broker, lose_state, end),
             Fault::DamagedFile => return self.take_down(broker, damage_file, now()),
             Fault::LostLogs => return self.take_down(broker, lose_logs, end),
             Fault::LostDisk => return self.take_down(broker, lose_disk, end),
@@ -285,6 +287,11 @@ impl<'a> Faults<'a> {
 fn damage_file(broker: &Broker) {
     let path = broker.machine.damage_file(|path| path.ends_with(".redb") && !path.ends_with("meta.redb"));
     tracing::info!(path, "a file is damaged");
+}
+
+fn lose_state(broker: &Broker) {
+    broker.kill();
+    broker.machine.remove_files("/data/node/state/");
 }
 
 fn lose_logs(broker: &Broker) {

@@ -107,19 +107,25 @@ fn write_names(client: &mut Client<'_>, names: impl Iterator<Item = (i64, String
     client.call(Target::Leader((NAMES, 0)), 11, &produce_request((NAMES, 0), &batch, None), base_offset)
 }
 
-/// Changes a row that no record looks up, once in a round. Over a slow link, one fetch of a large row takes seconds.
+/// Returns a row that no record looks up. Over a slow link, one fetch of a large row takes seconds.
+fn unused_name(client: &mut Client<'_>) -> (i64, String) {
+    (GROUPS, "x".repeat(one_of(&mut client.random, &[100, 900_000])))
+}
+
+/// Changes that row, once in a round.
 pub(crate) fn change_unused_name(world: &World) {
     let mut client = Client::new(&world.cluster);
     sleep(world.settings.round_time.mul_f64(client.random.random()));
-    let name = "x".repeat(one_of(&mut client.random, &[100, 900_000]));
-    let _ = write_names(&mut client, [(GROUPS, name)].into_iter());
+    let name = unused_name(&mut client);
+    let _ = write_names(&mut client, [name].into_iter());
 }
 
 /// Writes the table of names, and applies the pipeline.
 pub(crate) fn apply(world: &World, client: &mut Client<'_>) {
     eventually(&world.cluster, "the names are not written", || {
+        let unused = world.settings.stages.contains(&"lookup").then(|| unused_name(client));
         let names = (0..GROUPS).map(|group| (group, format!("name {group}")));
-        write_names(client, names).map_err(|failure| format!("{failure:?}"))
+        write_names(client, names.chain(unused)).map_err(|failure| format!("{failure:?}"))
     });
     let request = apply_request(world);
     let apply = || admin::post(&world.cluster.brokers[0], "/v1/pipelines", &request);

@@ -41,6 +41,8 @@ pub(crate) struct Settings {
     pub(crate) rounds: usize,
     pub(crate) round_time: Duration,
     pub(crate) faults: Vec<Fault>,
+    /// Each fault has one of these mean durations.
+    pub(crate) fault_times_ms: &'static [u64],
     /// The mean times between two faults, and between two writes of a client.
     pub(crate) fault_interval: Duration,
     pub(crate) write_interval: Duration,
@@ -108,18 +110,19 @@ impl Settings {
                 settings.config.push(("min.insync.replicas", "2"));
                 settings.faults.extend(some_of(random, &Fault::OF_VICTIM));
             }
-            35..45 if settings.padding_bytes_max < 1000 => {
-                settings.config.retain(|(key, _)| *key != "replica.lag.time.max.ms");
-                settings.link =
-                    Link { cut_share: 0.0, delay_max: Duration::from_millis(40), bytes_per_second: 3e5 };
-            }
             // A few kinds of faults meet each other more often than many.
-            45..75 => {
+            35..65 => {
                 let others = Fault::ALL.sample(random, 2).copied();
                 settings.faults = others.chain([one_of(random, &[Fault::Hang, Fault::Kill])]).collect();
             }
-            75..92 if settings.nodes > 1 => settings.make_restless(random),
+            65..90 if settings.nodes > 1 => settings.make_restless(random),
             _ => {}
+        }
+        if settings.weather == Weather::Rough && settings.padding_bytes_max < 1000 && random.random_bool(0.2)
+        {
+            settings.config.retain(|(key, _)| *key != "replica.lag.time.max.ms");
+            settings.link =
+                Link { cut_share: 0.0, delay_max: Duration::from_millis(40), bytes_per_second: 3e5 };
         }
         settings
     }
@@ -133,6 +136,8 @@ impl Settings {
         config.push(("offsets.topic.num.partitions", one_of(random, &["1", "3"])));
         config.push(("transaction.state.log.num.partitions", one_of(random, &["1", "3"])));
         let (stall_chance, stall_ms) = one_of(random, &[(0.0, 0), (0.01, 5), (0.002, 100), (0.0002, 2000)]);
+        // The shorter the stalls in rare code are, the more of them a cluster can bear.
+        let (rare_stall_ms, more) = one_of(random, &[(2000, 1.0), (100, 8.0)]);
         // A short round ends while a fault has just happened, and nothing later hides its effects.
         let (rounds, round_ms) =
             one_of(random, &[(6, 2000), (4, 5000), (2, 15_000), (1, 30_000), (1, 50_000)]);
@@ -145,8 +150,9 @@ impl Settings {
                 stall_chance,
                 preemption_chance: stall_chance * one_of(random, &[0.0, 1.0, 3.0]),
                 stall_max: Duration::from_millis(stall_ms),
-                rare_stall_chance: one_of(random, &[0.0, 1e-4, 4e-4, 1e-3]),
-                rare_call_stall_chance: one_of(random, &[0.0, 1e-3, 4e-3]),
+                rare_stall_chance: more * one_of(random, &[0.0, 1e-4, 4e-4, 1e-3]),
+                rare_call_stall_chance: more * one_of(random, &[0.0, 1e-3, 4e-3]),
+                rare_stall_max: Duration::from_millis(rare_stall_ms),
             },
             nodes,
             cores: one_of(random, &[1, 2, 4]),
@@ -157,6 +163,8 @@ impl Settings {
             rounds,
             round_time: Duration::from_millis(round_ms),
             faults: some_of(random, &Fault::ALL),
+            // From less than a heartbeat to more than each timeout of the brokers.
+            fault_times_ms: &[100, 1000, 2500, 5000, 12_000, 30_000],
             fault_interval: ms(random, &[700, 2000, 6000]),
             write_interval: ms(random, &[100, 300, 1000, 5000]),
             padding_bytes_max: one_of(random, &[0, 200, 20_000]),
@@ -188,8 +196,8 @@ impl Settings {
         }
     }
 
-    /// The leaders of one topic move all the time, while parts of the brokers lag. No broker goes down, so a seed has many
-    /// more changes of leader than one with crashes.
+    /// The leaders of one topic move all the time, while parts of the brokers lag. No broker is down for long, so a seed has
+    /// many more changes of leader than the others.
     fn make_restless(&mut self, random: &mut SmallRng) {
         let moves = [Chore::MoveLeader, Chore::MoveReplicas];
         self.chores = moves.into_iter().filter(|_| random.random_bool(0.7)).collect();
@@ -197,7 +205,11 @@ impl Settings {
         self.moved_topics = one_of(random, &[OFFSETS, TRANSACTIONS, CHANGELOGS, EVENTS]);
         let lags = [Fault::StarvedThreads, Fault::SlowDisk, Fault::HoldConnections];
         self.faults = lags.sample(random, 2).copied().collect();
-        self.timing.rare_stall_chance = one_of(random, &[1e-4, 1e-3]);
+        if random.random() {
+            self.faults.push(one_of(random, &[Fault::Kill, Fault::PowerCut]));
+            (self.fault_times_ms, self.fault_interval) = (&[100, 1000], Duration::from_millis(700));
+        }
+        self.timing.rare_stall_chance = self.timing.rare_stall_chance.max(1e-4);
         (self.has_transactions, self.has_tiering) = (true, self.moved_topics == EVENTS);
         self.segment_ms = self.has_tiering.then_some("2000").or(self.segment_ms);
         self.config.retain(|(key, _)| !key.starts_with("remote."));

@@ -23,6 +23,7 @@ const TIMING: Timing = Timing {
     stall_max: Duration::from_millis(1),
     rare_stall_chance: 0.0,
     rare_call_stall_chance: 0.0,
+    rare_stall_max: SECOND,
 };
 const SECOND: Duration = Duration::from_secs(1);
 

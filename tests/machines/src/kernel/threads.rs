@@ -15,7 +15,6 @@ use super::{Event, Kernel, MachineId};
 const CALL_TIME: Duration = Duration::from_micros(1);
 /// A stall in rare code lasts long enough for other machines to act.
 const RARE_STALL_MIN: Duration = Duration::from_millis(10);
-const RARE_STALL_MAX: Duration = Duration::from_secs(2);
 
 /// An index of [`Threads::all`].
 pub(crate) type ThreadId = usize;
@@ -30,10 +29,11 @@ pub struct Timing {
     /// The same between two calls, for some of the allocations.
     pub preemption_chance: f64,
     pub stall_max: Duration,
-    /// The chance that an allocation in code that has seldom run stalls its thread, for up to two seconds.
+    /// The chance that an allocation in code that has seldom run stalls its thread, for up to `rare_stall_max`.
     pub rare_stall_chance: f64,
     /// The same for a call. Such code makes few calls, and most of them let another thread or machine act.
     pub rare_call_stall_chance: f64,
+    pub rare_stall_max: Duration,
 }
 
 /// The event that a thread waits for.
@@ -118,11 +118,11 @@ impl Kernel {
 
     /// Returns the time for which a call gives its turn away, if it does.
     pub(crate) fn interruption(&mut self, is_rare: bool) -> Option<Duration> {
-        let Timing { switch_chance, stall_chance, stall_max, rare_call_stall_chance, .. } =
+        let Timing { switch_chance, stall_chance, stall_max, rare_call_stall_chance, rare_stall_max, .. } =
             self.threads.timing;
         if is_rare && self.random.random_bool(rare_call_stall_chance) {
             self.count("thread: stalled at a rare call");
-            return Some(self.time_between(RARE_STALL_MIN, RARE_STALL_MAX));
+            return Some(self.time_between(RARE_STALL_MIN, rare_stall_max));
         }
         if self.random.random_bool(stall_chance) {
             return Some(self.some_time(stall_max));
@@ -138,7 +138,7 @@ impl Kernel {
         }
         let time = if is_rare && self.random.random_bool(timing.rare_stall_chance) {
             self.count("thread: stalled in rare code");
-            self.time_between(RARE_STALL_MIN, RARE_STALL_MAX)
+            self.time_between(RARE_STALL_MIN, timing.rare_stall_max)
         } else if self.random.random_bool(timing.preemption_chance) {
             self.some_time(timing.stall_max)
         } else {
