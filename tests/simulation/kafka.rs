@@ -18,6 +18,7 @@ use millstream_wire::produce_response::ProduceResponse;
 use millstream_wire::{
     Api, ErrorCode, Message as _, Reader, Request, decode_response_header, encode_request,
 };
+use rand::RngExt as _;
 use rand::rngs::SmallRng;
 use simulated_machines::count;
 
@@ -79,6 +80,9 @@ pub(crate) struct Client<'a> {
     connections: BTreeMap<i32, TcpStream>,
     /// The broker of each target, until a request fails.
     routes: BTreeMap<Target, i32>,
+    /// The chance that it looks a target up although it has a route. It then reaches a new leader without a word to the old
+    /// one, or goes back to an old one.
+    lookup_chance: f64,
     /// In a row, without the searches for a target between them.
     failures: usize,
 }
@@ -133,7 +137,9 @@ pub(crate) fn base_offset(response: ProduceResponse<'_>) -> Result<i64, Failure>
 
 impl<'a> Client<'a> {
     pub(crate) fn new(cluster: &'a Cluster) -> Self {
-        Self { cluster, random: random(), connections: BTreeMap::new(), routes: BTreeMap::new(), failures: 0 }
+        let (mut random, connections, routes) = (random(), BTreeMap::new(), BTreeMap::new());
+        let lookup_chance = one_of(&mut random, &[0.0, 0.05, 0.5]);
+        Self { cluster, random, connections, routes, lookup_chance, failures: 0 }
     }
 
     pub(crate) fn call<'r, R: Request<'r>, T>(
@@ -198,8 +204,9 @@ impl<'a> Client<'a> {
     }
 
     fn find(&mut self, target: Target) -> Result<i32, Failure> {
+        let looks_up = self.random.random_bool(self.lookup_chance);
         let broker = match target {
-            _ if let Some(known) = self.routes.get(&target) => *known,
+            _ if let Some(known) = self.routes.get(&target).filter(|_| !looks_up) => *known,
             Target::Any => {
                 one_of(&mut self.random, &Vec::from_iter(self.cluster.brokers.iter().map(|of| of.id)))
             }

@@ -24,6 +24,8 @@ const PAUSE_TIME: Duration = Duration::from_secs(3);
 /// Without a break, the next chore would always repair what the last one has left wrong.
 const BREAK_CHANCE: f64 = 0.1;
 const BREAK_TIME: Duration = Duration::from_secs(3);
+/// The chance that the leader of a moved partition is moved again at once, before the brokers have followed the first move.
+const MOVE_AGAIN_CHANCE: f64 = 0.5;
 /// The time that a broker with a bad disk gets, before the operator gives up its replicas.
 const REPAIR_TIME: Duration = Duration::from_secs(30);
 
@@ -88,11 +90,14 @@ fn perform(world: &World, client: &mut Client<'_>, chore: Chore, broker: &Broker
     let post = |path: &str, body| request(&format!("/v1/pipelines/{NAME}/{path}"), body).map(drop);
     let version = client.random.random_range(1..1000);
     match chore {
-        Chore::MoveReplicas => move_replicas(world, client, false).map(drop),
-        Chore::MoveLeader => {
-            let moved = move_replicas(world, client, true)?;
-            elect_leaders(client, broker, Some(moved))
+        Chore::MoveReplicas => {
+            let (partition, _) = choose_partition(world, client)?;
+            let mut brokers = Vec::from_iter(world.cluster.brokers.iter().map(|broker| broker.id));
+            brokers.shuffle(&mut client.random);
+            brokers.truncate(if partition.0.starts_with("__") { 3 } else { world.settings.replicas });
+            move_replicas(client, &partition, brokers)
         }
+        Chore::MoveLeader => move_leader(world, client, broker),
         Chore::ElectLeaders => elect_leaders(client, broker, None),
         Chore::Backup => {
             let acknowledged = world.history.lock().acknowledged.len();
@@ -123,27 +128,38 @@ fn elect_leaders(client: &mut Client<'_>, broker: &Broker, only: Option<(String,
     client.call(Target::Broker(broker.id), 2, &request, |answer| check(answer.error_code)).ok()
 }
 
-/// Gives a partition of any topic, also an internal one, other replicas or another order of them. Returns the partition.
-fn move_replicas(world: &World, client: &mut Client<'_>, keeps_brokers: bool) -> Option<(String, i32)> {
+/// Returns a partition of any topic, also an internal one, with its replicas.
+fn choose_partition(world: &World, client: &mut Client<'_>) -> Option<((String, i32), Vec<i32>)> {
     let topics = client.topics(Target::Any).ok()?;
-    let random = &mut client.random;
     let chosen = topics.iter().filter(|(name, _)| name.starts_with(world.settings.moved_topics));
-    let (name, partitions) = chosen.choose(random)?;
-    let partition = partitions.choose(random)?;
-    let mut replicas = Vec::from_iter(world.cluster.brokers.iter().map(|broker| broker.id));
-    replicas.retain(|id| !keeps_brokers || partition.replica_nodes.contains(id));
-    replicas.shuffle(random);
-    replicas.truncate(if name.starts_with("__") { 3 } else { world.settings.replicas });
-    tracing::info!(name, partition.partition_index, ?replicas, "the operator moves replicas");
-    let moved =
-        ReassignablePartition { partition_index: partition.partition_index, replicas: Some(replicas) };
+    let (name, partitions) = chosen.choose(&mut client.random)?;
+    let partition = partitions.choose(&mut client.random)?;
+    Some(((name.clone(), partition.partition_index), partition.replica_nodes.clone()))
+}
+
+fn move_leader(world: &World, client: &mut Client<'_>, broker: &Broker) -> Option<()> {
+    let (partition, mut replicas) = choose_partition(world, client)?;
+    loop {
+        let next = client.random.random_range(1..replicas.len().max(2)) % replicas.len();
+        replicas.swap(0, next);
+        move_replicas(client, &partition, replicas.clone())?;
+        elect_leaders(client, broker, Some(partition.clone()))?;
+        if !client.random.random_bool(MOVE_AGAIN_CHANCE) {
+            return Some(());
+        }
+    }
+}
+
+fn move_replicas(client: &mut Client<'_>, (name, index): &(String, i32), replicas: Vec<i32>) -> Option<()> {
+    tracing::info!(name, index, ?replicas, "the operator moves replicas");
+    let moved = ReassignablePartition { partition_index: *index, replicas: Some(replicas) };
     let topics = vec![ReassignableTopic { name: name.into(), partitions: vec![moved] }];
     let request =
         AlterPartitionReassignmentsRequest { timeout_ms: REQUEST_TIMEOUT_MS, topics, ..Default::default() };
     let answer = client.call(Target::Any, 0, &request, |answer| {
         check(answer.error_code).and_then(|()| check(answer.responses[0].partitions[0].error_code))
     });
-    answer.ok().map(|()| (name.clone(), partition.partition_index))
+    answer.ok()
 }
 
 /// If the last replica in sync has lost its log, its broker does not start. The manual then asks for an unclean election.

@@ -201,7 +201,7 @@ impl Settings {
     fn make_restless(&mut self, random: &mut SmallRng) {
         let moves = [Chore::MoveLeader, Chore::MoveReplicas];
         self.chores = moves.into_iter().filter(|_| random.random_bool(0.7)).collect();
-        self.chore_interval = Duration::from_millis(one_of(random, &[100, 400]));
+        self.chore_interval = Duration::from_millis(one_of(random, &[150, 500]));
         self.moved_topics = one_of(random, &[OFFSETS, TRANSACTIONS, CHANGELOGS, EVENTS]);
         let lags = [Fault::StarvedThreads, Fault::SlowDisk, Fault::HoldConnections];
         self.faults = lags.sample(random, 2).copied().collect();

@@ -169,6 +169,10 @@ impl Machine {
         self.on_disk(|disk| std::mem::take(&mut disk.failed_writes))
     }
 
+    pub fn has_failed_writes(self) -> bool {
+        self.on_disk(|disk| disk.failed_writes > 0)
+    }
+
     pub fn used_disk_bytes(self) -> u64 {
         self.on_disk(|disk| disk.used_bytes())
     }

@@ -11,6 +11,7 @@ use millstream_wire::ErrorCode;
 use millstream_wire::describe_groups_request::DescribeGroupsRequest;
 use millstream_wire::describe_producers_request::{DescribeProducersRequest, TopicRequest};
 use millstream_wire::describe_transactions_request::DescribeTransactionsRequest;
+use millstream_wire::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use millstream_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use millstream_wire::metadata_request::MetadataRequest;
 use millstream_wire::offset_for_leader_epoch_request::{
@@ -42,6 +43,8 @@ struct Leadership {
     topic_id: Uuid,
     leader: i32,
     epoch: i32,
+    /// True if the inspected broker is in the ISR.
+    is_in_sync: bool,
 }
 
 #[derive(PartialEq, Eq)]
@@ -76,12 +79,17 @@ impl Inspector<'_> {
         let ends_before = self.world.history.lock().changelog_ends.clone();
         let ends = self.ends(&leaders)?;
         let mut wrong = self.forgotten_producers(&ends)?;
-        // Now it has had the time to apply that metadata.
-        while !self.broker.machine.is_at_rest() {
-            sleep(REST_INTERVAL);
+        // A message may give it work at any moment, such as a truncation. So only what stays wrong counts.
+        let mut of_roles = self.wrong_roles(&leaders)?;
+        if !of_roles.is_empty() {
+            let again = self.wrong_roles(&leaders)?;
+            of_roles.retain(|what| again.contains(what));
         }
-        wrong.extend(self.wrong_leaders(&leaders)?);
-        wrong.extend(self.wrong_coordinators(&leaders)?);
+        wrong.extend(of_roles);
+        // Until its restart, it has a reason to refuse anything.
+        if self.broker.machine.has_failed_writes() {
+            return Err(Failure::Code(ErrorCode::KAFKA_STORAGE_ERROR));
+        }
         if self.leaders()? != leaders || self.broker.running_process() != Some(process) {
             return Ok(Inspection::Outdated);
         }
@@ -100,14 +108,25 @@ impl Inspector<'_> {
         Ok(Inspection::Passed)
     }
 
+    /// Waits until the broker has had the time to apply its metadata, and describes where it acts otherwise.
+    fn wrong_roles(&mut self, leaders: &Leaders) -> Result<Vec<String>, Failure> {
+        while !self.broker.machine.is_at_rest() {
+            sleep(REST_INTERVAL);
+        }
+        Ok([self.wrong_leaders(leaders)?, self.wrong_replicas(leaders)?, self.wrong_coordinators(leaders)?]
+            .concat())
+    }
+
     fn leaders(&mut self) -> Result<Leaders, Failure> {
-        let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
-        self.client.call(Target::Broker(self.broker.id), 12, &request, |answer| {
+        let (id, request) = (self.broker.id, MetadataRequest { topics: None, ..MetadataRequest::default() });
+        self.client.call(Target::Broker(id), 12, &request, |answer| {
             let mut leaders = Leaders::new();
             for topic in answer.topics {
                 let (name, topic_id) = (String::from(topic.name.unwrap_or_default()), topic.topic_id);
                 for of in topic.partitions {
-                    let leadership = Leadership { topic_id, leader: of.leader_id, epoch: of.leader_epoch };
+                    let (leader, epoch, is_in_sync) =
+                        (of.leader_id, of.leader_epoch, of.isr_nodes.contains(&id));
+                    let leadership = Leadership { topic_id, leader, epoch, is_in_sync };
                     leaders.insert((name.clone(), of.partition_index), leadership);
                 }
             }
@@ -117,7 +136,9 @@ impl Inspector<'_> {
 
     fn check_epochs(&self, leaders: &Leaders) {
         let known = &mut self.world.history.lock().leaders;
-        for (of, Leadership { topic_id, leader, epoch }) in leaders.iter().filter(|(_, of)| of.leader >= 0) {
+        for (of, Leadership { topic_id, leader, epoch, .. }) in
+            leaders.iter().filter(|(_, of)| of.leader >= 0)
+        {
             let first = *known.entry((*topic_id, of.1, *epoch)).or_insert(*leader);
             assert!(first == *leader, "leader epoch {epoch} of {of:?} has the leaders {first} and {leader}");
         }
@@ -197,6 +218,41 @@ impl Inspector<'_> {
             .zip(codes)
             .filter(is_wrong)
             .map(|(of, code)| format!("{code:?} from {of:?}"))
+            .collect())
+    }
+
+    /// Describes the replicas that should serve consumers and don't, and the reverse. Only those in sync do that.
+    fn wrong_replicas(&mut self, leaders: &Leaders) -> Result<Vec<String>, Failure> {
+        // A replica that serves refuses this epoch, before it reads anything.
+        let unknown_epoch = |(name, index): &(String, i32)| FetchTopic {
+            topic: name.clone().into(),
+            partitions: vec![FetchPartition {
+                partition: *index,
+                current_leader_epoch: i32::MAX,
+                ..Default::default()
+            }],
+            ..FetchTopic::default()
+        };
+        let topics = leaders.keys().map(unknown_epoch).collect();
+        let request = FetchRequest { topics, rack_id: "elsewhere".into(), ..FetchRequest::default() };
+        let codes = self.client.call(Target::Broker(self.broker.id), 12, &request, |answer| {
+            let mut codes = BTreeMap::new();
+            for topic in &answer.responses {
+                let name = topic.topic.to_string();
+                codes.extend(
+                    topic.partitions.iter().map(|of| ((name.clone(), of.partition_index), of.error_code)),
+                );
+            }
+            check(answer.error_code).map(|()| codes)
+        })?;
+        let is_wrong = |(partition, of): &(&(String, i32), &Leadership)| match codes[*partition] {
+            ErrorCode::KAFKA_STORAGE_ERROR => false,
+            code => of.leader >= 0 && of.is_in_sync != (code == ErrorCode::UNKNOWN_LEADER_EPOCH),
+        };
+        Ok(leaders
+            .iter()
+            .filter(is_wrong)
+            .map(|of| format!("{:?} from the replica {of:?}", codes[of.0]))
             .collect())
     }
 
