@@ -99,6 +99,7 @@ struct Faults<'a> {
 pub(crate) fn run(world: &World, operator: &Thread) {
     let mut faults = Faults { world, random: random(), ongoing: Vec::new(), down_until: BTreeMap::new() };
     let (end, mut next) = (now() + world.settings.round_time, now());
+    faults.make_threads_late();
     let is_whole = || world.cluster.brokers.iter().all(Broker::is_ready) && checks::is_healed(world).is_ok();
     while now() < end {
         if now() >= next && (world.settings.weather != Weather::Mild || is_whole()) {
@@ -123,9 +124,21 @@ pub(crate) fn run(world: &World, operator: &Thread) {
         sleep(about(&mut faults.random, STEP));
     }
     faults.end_until(Duration::MAX);
+    world.cluster.brokers.iter().for_each(|broker| broker.machine.set_late_threads(None));
 }
 
 impl<'a> Faults<'a> {
+    fn make_threads_late(&mut self) {
+        let (Some(late), brokers) = (self.world.settings.late_threads, &self.world.cluster.brokers) else {
+            return;
+        };
+        for broker in brokers.sample(&mut self.random, if late.is_on_all_brokers { brokers.len() } else { 1 })
+        {
+            tracing::info!("{late:?} at broker {}", broker.id);
+            broker.machine.set_late_threads(Some((late.name, late.delay_max)));
+        }
+    }
+
     /// Races lie in the few milliseconds in which something changes, and a random time seldom hits those. So a fault often
     /// follows a request of the operator, or a line of the log. Returns the broker that it should hit, if there is one.
     fn wait_for_moment(&mut self, operator: &Thread) -> Option<&'a Broker> {

@@ -138,7 +138,7 @@ pub(crate) fn base_offset(response: ProduceResponse<'_>) -> Result<i64, Failure>
 impl<'a> Client<'a> {
     pub(crate) fn new(cluster: &'a Cluster) -> Self {
         let (mut random, connections, routes) = (random(), BTreeMap::new(), BTreeMap::new());
-        let lookup_chance = one_of(&mut random, &[0.0, 0.05, 0.5]);
+        let lookup_chance = one_of(&mut random, &[0.0, 0.1, 0.8]);
         Self { cluster, random, connections, routes, lookup_chance, failures: 0 }
     }
 

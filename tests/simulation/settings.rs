@@ -31,6 +31,7 @@ pub(crate) struct Settings {
     /// The broker whose disk may be damaged or lost. Each acknowledged record then has a second copy.
     pub(crate) victim: Option<i32>,
     pub(crate) timing: Timing,
+    pub(crate) late_threads: Option<LateThreads>,
     pub(crate) nodes: usize,
     pub(crate) cores: usize,
     pub(crate) replicas: usize,
@@ -60,6 +61,24 @@ pub(crate) struct Settings {
     pub(crate) has_tiering: bool,
     /// The parts of [`crate::pipeline`] that run.
     pub(crate) stages: Vec<&'static str>,
+}
+
+/// One kind of threads is late during the faults. So a part of a node knows less than its other parts, or than other nodes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LateThreads {
+    pub(crate) name: &'static str,
+    pub(crate) delay_max: Duration,
+    pub(crate) is_on_all_brokers: bool,
+}
+
+impl LateThreads {
+    fn of(random: &mut SmallRng) -> Self {
+        Self {
+            name: one_of(random, &["metadata", "metadata", "log-writer", "log-writer", "stage-"]),
+            delay_max: Duration::from_millis(one_of(random, &[30, 200])),
+            is_on_all_brokers: random.random(),
+        }
+    }
 }
 
 /// Each key gets one of these values, or keeps its default.
@@ -154,6 +173,7 @@ impl Settings {
                 rare_call_stall_chance: more * one_of(random, &[0.0, 1e-3, 4e-3]),
                 rare_stall_max: Duration::from_millis(rare_stall_ms),
             },
+            late_threads: random.random_bool(0.3).then(|| LateThreads::of(random)),
             nodes,
             cores: one_of(random, &[1, 2, 4]),
             replicas: nodes.min(one_of(random, &[1, 2, 3, 3, 3, 3])),
@@ -189,6 +209,7 @@ impl Settings {
         (self.weather, self.faults) = (weather, faults.to_vec());
         self.timing.stall_max = self.timing.stall_max.min(Duration::from_millis(5));
         (self.timing.rare_stall_chance, self.timing.rare_call_stall_chance) = (0.0, 0.0);
+        self.late_threads = None;
         if weather == Weather::Calm {
             self.chores.retain(|chore| {
                 ![Chore::MoveReplicas, Chore::MoveLeader, Chore::ElectLeaders].contains(chore)
@@ -203,6 +224,16 @@ impl Settings {
         self.chores = moves.into_iter().filter(|_| random.random_bool(0.7)).collect();
         self.chore_interval = Duration::from_millis(one_of(random, &[150, 500]));
         self.moved_topics = one_of(random, &[OFFSETS, TRANSACTIONS, CHANGELOGS, EVENTS]);
+        // Replicas need a spare broker to move to, and a race needs requests at the moment of the move.
+        self.nodes = self.nodes.max(one_of(random, &[2, 4]));
+        if [OFFSETS, TRANSACTIONS].contains(&self.moved_topics) {
+            self.write_interval = self.write_interval.min(Duration::from_millis(300));
+            self.config
+                .iter_mut()
+                .filter(|(key, _)| key.ends_with(".num.partitions"))
+                .for_each(|of| of.1 = "1");
+        }
+        self.late_threads = random.random_bool(0.6).then(|| LateThreads::of(random));
         let lags = [Fault::StarvedThreads, Fault::SlowDisk, Fault::HoldConnections];
         self.faults = lags.sample(random, 2).copied().collect();
         if random.random() {

@@ -137,6 +137,11 @@ impl Machine {
         with(|kernel| kernel.starve_threads(self.0, share, longest));
     }
 
+    /// Lets the threads whose names begin like this get to each new work late, by up to that time. It outlasts the process.
+    pub fn set_late_threads(self, late: Option<(&'static str, Duration)>) {
+        with(|kernel| kernel.machines[self.0].late_threads = late);
+    }
+
     /// Returns true if each of its threads waits for a message, for its own timer or for another thread. It has then done all
     /// that it can do by itself.
     pub fn is_at_rest(self) -> bool {

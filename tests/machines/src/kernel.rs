@@ -51,6 +51,8 @@ pub(crate) struct MachineState {
     pub(crate) is_paused: bool,
     /// False while its threads must reach their next calls.
     pub(crate) is_interruptible: bool,
+    /// The beginning of the names of the threads that wake late, and their longest delay.
+    pub(crate) late_threads: Option<(&'static str, Duration)>,
     pub(crate) clock_error_ms: i64,
     pub(crate) cores: usize,
     pub(crate) disk: Disk,
@@ -92,6 +94,7 @@ impl Kernel {
             has_power: true,
             is_paused: false,
             is_interruptible: true,
+            late_threads: None,
             clock_error_ms: 0,
             cores,
             disk,

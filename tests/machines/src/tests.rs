@@ -96,6 +96,22 @@ fn an_allocation_lets_an_update_get_lost() {
 }
 
 #[test]
+fn only_the_threads_with_the_chosen_name_wake_late() {
+    let time_to_wake = |name: &str| {
+        simulate(1, TIMING, || {
+            Machine::current().unwrap().set_late_threads(Some(("late", 1000 * SECOND)));
+            let sleeper = thread::Builder::new().name(name.to_owned()).spawn(thread::park).unwrap();
+            sleep(SECOND);
+            let before = now();
+            sleeper.thread().unpark();
+            sleeper.join().unwrap();
+            now() - before
+        })
+    };
+    assert!(time_to_wake("late-1") > SECOND && time_to_wake("other") < SECOND);
+}
+
+#[test]
 fn a_thread_stalls_only_at_its_first_visits_of_a_place() {
     let stalls = |timing, visit: fn()| {
         let stalls = |_: &u32| {

@@ -1,10 +1,11 @@
 //! Threads, futexes, clocks, random bytes, and facts about the machine.
 
+use std::ffi::CStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use libc::{c_int, c_long, c_uint, c_void, pthread_attr_t, pthread_t, timespec};
+use libc::{c_char, c_int, c_long, c_uint, c_void, pthread_attr_t, pthread_t, timespec};
 use rand::Rng as _;
 
 use super::{answer, buffer, duration, length, status};
@@ -127,6 +128,11 @@ replace! {
         0
     };
     fn pthread_detach(handle: pthread_t) -> c_int where handle < HANDLES_MAX => 0;
+    fn pthread_setname_np(handle: pthread_t, name: *const c_char) -> c_int where handle == libc::pthread_self() => {
+        let own = caller().thread;
+        with(|kernel| kernel.thread(own).name = CStr::from_ptr(name).to_bytes().to_vec());
+        outside(|| pthread_setname_np(handle, name))
+    };
     fn sched_yield() -> c_int => {
         delay(Duration::from_micros(1));
         0

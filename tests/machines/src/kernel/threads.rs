@@ -63,6 +63,7 @@ pub(crate) struct Threads {
 
 pub(crate) struct Thread {
     pub(crate) machine: MachineId,
+    pub(crate) name: Vec<u8>,
     /// Is 1 from the moment at which it gets the turn until it has woken up.
     pub(crate) turn: Arc<AtomicU32>,
     pub(crate) has_ended: bool,
@@ -96,6 +97,7 @@ impl Kernel {
     pub(crate) fn add_thread(&mut self, machine: MachineId) -> ThreadId {
         self.threads.all.push(Thread {
             machine,
+            name: Vec::new(),
             turn: Arc::default(),
             has_ended: false,
             has_timed_out: false,
@@ -153,11 +155,15 @@ impl Kernel {
         for id in 0..self.threads.all.len() {
             let Thread { machine: own, has_ended, .. } = *self.thread(id);
             if own == machine && !has_ended && self.random.random_bool(share) {
-                let until = self.now + longest.mul_f64(self.random.random());
-                self.thread(id).starves_until = until;
-                self.schedule(until, Event::Nothing);
+                self.starve(id, longest);
             }
         }
+    }
+
+    fn starve(&mut self, id: ThreadId, longest: Duration) {
+        let until = self.thread(id).starves_until.max(self.now + longest.mul_f64(self.random.random()));
+        self.thread(id).starves_until = until;
+        self.schedule(until, Event::Nothing);
     }
 
     pub(crate) fn is_at_rest(&self, machine: MachineId) -> bool {
@@ -206,6 +212,13 @@ impl Kernel {
         {
             self.end_wait(id);
             self.threads.ready.push(id);
+            let machine = self.thread(id).machine;
+            if let (Wait::Futex(_), Some((name, longest))) = (wait, self.machines[machine].late_threads)
+                && self.thread(id).name.starts_with(name.as_bytes())
+            {
+                self.count("thread: woke late");
+                self.starve(id, longest);
+            }
             woken += 1;
         }
         woken
