@@ -94,7 +94,7 @@ fn perform(world: &World, client: &mut Client<'_>, chore: Chore, broker: &Broker
             let (partition, _) = choose_partition(world, client)?;
             let mut brokers = Vec::from_iter(world.cluster.brokers.iter().map(|broker| broker.id));
             brokers.shuffle(&mut client.random);
-            brokers.truncate(if partition.0.starts_with("__") { 3 } else { world.settings.replicas });
+            brokers.truncate(replication_factor(world, &partition.0));
             move_replicas(client, &partition, brokers)
         }
         Chore::MoveLeader => move_leader(world, client, broker),
@@ -137,8 +137,14 @@ fn choose_partition(world: &World, client: &mut Client<'_>) -> Option<((String, 
     Some(((name.clone(), partition.partition_index), partition.replica_nodes.clone()))
 }
 
+fn replication_factor(world: &World, topic: &str) -> usize {
+    if topic.starts_with("__") { 3 } else { world.settings.replicas }
+}
+
 fn move_leader(world: &World, client: &mut Client<'_>, broker: &Broker) -> Option<()> {
     let (partition, mut replicas) = choose_partition(world, client)?;
+    // During a move, it has the old replicas and the new ones.
+    replicas.truncate(replication_factor(world, &partition.0));
     loop {
         let next = client.random.random_range(1..replicas.len().max(2)) % replicas.len();
         replicas.swap(0, next);

@@ -235,12 +235,13 @@ impl Settings {
         }
         self.late_threads = random.random_bool(0.6).then(|| LateThreads::of(random));
         let lags = [Fault::StarvedThreads, Fault::SlowDisk, Fault::HoldConnections];
-        self.faults = lags.sample(random, 2).copied().collect();
+        // With too many of them, the clients wait most of the time.
+        let count = random.random_range(0..=2);
+        self.faults = lags.sample(random, count).copied().collect();
         if random.random() {
             self.faults.push(one_of(random, &[Fault::Kill, Fault::PowerCut]));
             (self.fault_times_ms, self.fault_interval) = (&[100, 1000], Duration::from_millis(700));
         }
-        self.timing.rare_stall_chance = self.timing.rare_stall_chance.max(1e-4);
         (self.has_transactions, self.has_tiering) = (true, self.moved_topics == EVENTS);
         self.segment_ms = self.has_tiering.then_some("2000").or(self.segment_ms);
         self.config.retain(|(key, _)| !key.starts_with("remote."));
