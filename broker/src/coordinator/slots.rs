@@ -184,6 +184,11 @@ impl<C: Core> Slots<C> {
         state.get_mut(partition)?.as_ref().map(|slot| slot.inbox.clone())
     }
 
+    /// Returns the leader epoch in which a partition is loaded.
+    pub(crate) fn leader_epoch(&self, partition: PartitionIndex) -> Option<LeaderEpoch> {
+        self.state().get_mut(partition)?.as_ref().map(|slot| slot.leader_epoch)
+    }
+
     /// Returns the inboxes of all partitions that this broker leads.
     pub(crate) fn inboxes(&self) -> Vec<Inbox<C>> {
         self.state().slots.iter().flatten().map(|slot| slot.inbox.clone()).collect()

@@ -207,6 +207,11 @@ impl GroupCoordinator {
         expect_reply!(call_at(Some(inbox), confirm, request).await, CommitOffsets)
     }
 
+    /// Returns the leader epoch in which the groups of a partition are loaded.
+    pub(crate) fn leader_epoch(&self, partition: PartitionIndex) -> Result<LeaderEpoch, GroupError> {
+        self.slots.leader_epoch(partition).ok_or(GroupError::NotCoordinator)
+    }
+
     /// Ends a producer's transaction in one partition of `__consumer_offsets`: its offsets are committed or dropped.
     /// Idempotent.
     pub(crate) async fn end_transaction(

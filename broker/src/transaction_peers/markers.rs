@@ -15,7 +15,7 @@ use super::calls::Calls;
 use super::message::{EndTransaction, TransactionEnded};
 use crate::group::{GroupCoordinator, GroupError, OFFSETS_TOPIC};
 use crate::ids::{BrokerId, Offset, TopicPartition, TransactionEnd};
-use crate::metadata::Metadata;
+use crate::metadata::{Metadata, MetadataImage};
 use crate::partition::{EndTransactionError, LocalTopics, Unacknowledged, Unavailable};
 use crate::transaction::{DecidedTransaction, MarkerWriter, TRANSACTIONS_TOPIC};
 use crate::write_order::{Confirm, WriteOrder};
@@ -198,7 +198,13 @@ impl Markers {
         confirm: Confirm,
     ) -> Result<(), EndError> {
         if id.topic.as_str() == OFFSETS_TOPIC {
-            return end_in_groups(&self.groups, &self.topics, id, end, confirm).await;
+            let current = async {
+                match self.order.confirms(confirm) {
+                    true => Some(self.metadata.image()),
+                    false => Box::pin(self.metadata.current_image()).await.ok(),
+                }
+            };
+            return end_in_groups(&self.groups, &self.topics, id, end, confirm, current).await;
         }
         let partition = self.topics.partition(id)?;
         match partition.end_transaction(end)? {
@@ -211,18 +217,27 @@ impl Markers {
 }
 
 /// Ends a transaction in the groups of a partition of `__consumer_offsets`.
+///
+/// Groups that know no offsets of the transaction write nothing. So they would not notice a successor, whose groups may have
+/// such offsets. A write that is committed meanwhile proves that there is none, and otherwise the `current` metadata must.
 async fn end_in_groups(
     groups: &GroupCoordinator,
     topics: &LocalTopics,
     id: &TopicPartition,
     end: &TransactionEnd,
     confirm: Confirm,
+    current: impl Future<Output = Option<Arc<MetadataImage>>>,
 ) -> Result<(), EndError> {
+    let (epoch, partition) = (groups.leader_epoch(id.partition)?, topics.partition(id)?);
+    let log_end = partition.log.next_offset();
     groups.end_transaction(id.partition, *end, confirm).await?;
-    // Groups that know no offsets of the transaction write nothing, so they do not notice that another broker leads the
-    // partition now. Its groups may have such offsets.
-    topics.partition(id)?;
-    Ok(())
+    if partition.bounds().high_watermark > log_end && partition.led_epoch() == Some(epoch) {
+        return Ok(());
+    }
+    match current.await.and_then(|image| image.leadership(id.topic.as_str(), id.partition)) {
+        Some((_, current)) if current == epoch => Ok(()),
+        _ => Err(Unavailable::NotLeader.into()),
+    }
 }
 
 #[cfg(test)]
@@ -233,9 +248,9 @@ mod tests {
     use crate::ids::{LeaderEpoch, PartitionIndex, Producer, ProducerEpoch, ProducerId, TopicName};
     use crate::partition::testing::{Cluster, Node};
 
-    /// Symptom: offsets of a committed transaction stayed pending, so their group could not read them. Cause: a broker
-    /// that was about to unload the group did not know them, and confirmed that the transaction had ended there. Fix:
-    /// only the partition's leader confirms that.
+    /// Symptom: offsets of a committed transaction stayed pending, so their group could not read them. Cause: the
+    /// group's former broker did not know them, and confirmed that the transaction had ended there. Fix: it must prove that
+    /// it still leads the partition.
     #[tokio::test]
     async fn a_broker_that_has_lost_a_group_does_not_end_its_transactions() {
         let mut cluster = Cluster::new(&[&[1, 2]], &[]);
@@ -254,13 +269,22 @@ mod tests {
             raises_epoch: true,
             attempt: None,
         };
-        while end_in_groups(&groups, &topics, &id, &end, Confirm::Committed).await.is_err() {
+        let end_with = |current: Option<&Cluster>| {
+            let current = std::future::ready(current.map(|cluster| Arc::clone(&cluster.0)));
+            end_in_groups(&groups, &topics, &id, &end, Confirm::Committed, current)
+        };
+        let is_refused = |ended| matches!(ended, Err(EndError::Unavailable(Unavailable::NotLeader)));
+        while end_with(Some(&cluster)).await.is_err() {
             // The groups are being loaded.
             tokio::task::yield_now().await;
         }
+        assert!(is_refused(end_with(None).await), "no controller answers");
         cluster.change(0, Some(2), Some(&[1, 2]));
+        assert!(is_refused(end_with(Some(&cluster)).await), "it does not know of its successor");
         topics.reconcile(|| Arc::clone(&cluster.0), |_, _| {});
-        let ended = end_in_groups(&groups, &topics, &id, &end, Confirm::Committed).await;
-        assert!(matches!(ended, Err(EndError::Unavailable(Unavailable::NotLeader))), "{ended:?}");
+        assert!(is_refused(end_with(Some(&cluster)).await), "it has not unloaded its groups yet");
+        cluster.change(0, Some(1), Some(&[1, 2]));
+        topics.reconcile(|| Arc::clone(&cluster.0), |_, _| {});
+        assert!(is_refused(end_with(Some(&cluster)).await), "its groups lack what the successor has written");
     }
 }
