@@ -30,6 +30,7 @@ use crate::story::World;
 /// An inspection also follows each line in the broker's log.
 const INTERVAL: Duration = Duration::from_millis(1500);
 const REST_INTERVAL: Duration = Duration::from_millis(2);
+const CONFIRMATIONS: usize = 2;
 /// Kafka's hash of such a name is its byte, so these have the first three partitions of a coordinator's topic.
 const NAMES: [&str; 3] = ["c", "a", "b"];
 const LATEST: i64 = -1;
@@ -79,9 +80,15 @@ impl Inspector<'_> {
         let ends_before = self.world.history.lock().changelog_ends.clone();
         let ends = self.ends(&leaders)?;
         let mut wrong = self.forgotten_producers(&ends)?;
-        // A message may give it work at any moment, such as a truncation. So only what stays wrong counts.
+        // It may get work at any moment, such as a truncation, or leave an ISR and join it again. So only what stays wrong counts.
         let mut of_roles = self.wrong_roles(&leaders)?;
-        if !of_roles.is_empty() {
+        for _ in 0..CONFIRMATIONS {
+            if of_roles.is_empty() {
+                break;
+            }
+            if self.leaders()? != leaders {
+                return Ok(Inspection::Outdated);
+            }
             let again = self.wrong_roles(&leaders)?;
             of_roles.retain(|what| again.contains(what));
         }
