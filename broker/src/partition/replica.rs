@@ -326,6 +326,10 @@ impl Partition {
             partition = %self.id, end = end.0, from = self.log.log_end_offset().0,
             "truncating the log: it differs from the leader's"
         );
+        // An empty log has no record to cut off, but still names the epoch of its last one, which the leader has refused.
+        if [self.log.log_start_offset(), self.log.log_end_offset()] == [end; 2] {
+            return self.begin_truncation(epoch, || self.log.truncate_fully_and_start_at(end), end);
+        }
         self.begin_truncation(epoch, || self.log.truncate_to(end), end)
     }
 

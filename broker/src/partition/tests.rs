@@ -295,3 +295,27 @@ fn a_follower_outside_the_isr_serves_no_consumers() {
     node.learn(&cluster);
     assert_eq!(check(), Ok(()));
 }
+
+/// Symptom: after an unclean election, a follower truncated its log for ever, and never joined the ISR. Cause: retention had
+/// deleted its records, so the truncation did nothing, and it named their epoch again. Fix: an empty log forgets its epoch.
+#[test]
+fn an_empty_follower_forgets_the_epoch_that_its_leader_lacks() {
+    let (mut cluster, mut node) = (Cluster::new(&[&[1, 2]], &[]), Node::start(2));
+    cluster.change(0, Some(2), Some(&[2]));
+    node.learn(&cluster);
+    let partition = node.partition(0);
+    let _appended = partition.append(node.batch(0, 2), Origin::Client, Acks::All).unwrap();
+    node.write();
+    partition.log.advance_log_start_offset(Offset(2)).unwrap();
+    node.write();
+    cluster.change(0, Some(1), Some(&[1]));
+    node.learn(&cluster);
+    let epoch = cluster.partition(0).leader_epoch;
+    let position = || partition.position(epoch).map(|position| (position.offset, position.last_epoch));
+    assert_eq!(position(), Some((Offset(2), Some(LeaderEpoch(1)))));
+
+    let truncation = partition.truncate(epoch, LeaderEpoch(0), Offset(5)).unwrap();
+    node.write();
+    truncation.end();
+    assert_eq!(position(), Some((Offset(2), None)));
+}
