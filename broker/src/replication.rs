@@ -23,8 +23,6 @@ mod isr;
 mod message;
 mod session;
 mod shipping;
-#[cfg(test)]
-mod simulation;
 mod subscriptions;
 mod throttle;
 

@@ -81,7 +81,7 @@ impl LogDir {
     }
 
     /// Opens a log dir without a writer thread. Only steps of the returned writer write to the disk, so a blocking
-    /// flush never returns. For tests and simulations.
+    /// flush never returns. For tests.
     pub fn open_without_thread(
         path: &Path,
         config: LogDirConfig,

@@ -14,7 +14,7 @@
 //! **Invariant**: the sync thread works only during `Writer::overlap`. So commits are published in order, and a roll
 //! or a close finds all of them published.
 //!
-//! A simulation has no threads: it opens a log dir without a writer thread, and decides when the writer takes a step.
+//! A test can open a log dir without a writer thread, and then decides when the writer takes a step.
 
 mod syncing;
 

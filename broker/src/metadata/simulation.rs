@@ -1,9 +1,8 @@
 //! A simulation of a cluster's metadata in one thread. openraft, `Metadata` and `meta.redb` are the production code.
 //! The network, clock and disk are simulated. All random choices come from one seed.
 //!
-//! The [simulation of replication](crate::replication) replaces Raft by one sequence of commands. This one tests Raft
-//! itself and the code around it: elections, voters and learners, joining and removing brokers, snapshots and purges.
-//! Its disks lose or tear unsynced writes.
+//! It tests Raft and the code around it: elections, voters and learners, joining and removing brokers, snapshots and
+//! purges. Its disks lose or tear unsynced writes. The simulation of whole nodes adds and removes no brokers.
 //!
 //! ```text
 //! World: machines, network, clients, faults
@@ -26,7 +25,7 @@
 //! with an empty disk answers for the one that was removed (2). Of 120 seeds, 3 found that the log is purged before
 //! the snapshot is installed. Of 140 seeds, none found that votes are not synced.
 //!
-//! Not simulated: topics and their leaders (see the simulation of replication), processes that hang and continue
+//! Not simulated: topics and their leaders (see `tests/simulation`), processes that hang and continue
 //! later, and clocks that differ.
 //!
 //! A run has faults for the duration `CHAOS`. Then the faults end, and the cluster must heal.
