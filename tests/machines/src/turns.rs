@@ -49,6 +49,7 @@ pub(crate) fn interruptible() {
     let (own, is_rare) = (caller().thread, places::is_rare_call());
     let interruption = with(|kernel| {
         kernel.charge(own);
+        kernel.thread(own).clock_reads = 0;
         kernel.interruption(is_rare)
     });
     interruption.into_iter().for_each(delay);
@@ -74,6 +75,8 @@ pub(crate) fn finish_computations(machine: MachineId) {
 }
 
 pub(crate) fn sleep(time: Duration) {
+    let own = caller().thread;
+    with(|kernel| kernel.thread(own).clock_reads = 0);
     wait(Wait::Time, Some(with(|kernel| kernel.now.saturating_add(time))));
 }
 

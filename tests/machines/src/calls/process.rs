@@ -19,6 +19,8 @@ const HANDLES_MAX: pthread_t = 1 << 24;
 const DESTRUCTOR_ROUNDS: usize = 4;
 /// These concern only the memory and the threads of the process.
 const REAL_CALLS: [c_long; 3] = [libc::SYS_gettid, libc::SYS_membarrier, libc::SYS_memfd_create];
+/// In a row, without another call.
+const CLOCK_READS_MAX: u32 = 100_000;
 const OPEN_FILES_MAX: u64 = 65_536;
 
 type Routine = extern "C" fn(*mut c_void) -> *mut c_void;
@@ -98,12 +100,15 @@ fn read_clock(clock: libc::clockid_t) -> timespec {
     let Caller { thread, machine } = caller();
     let time = with(|kernel| {
         kernel.charge(thread);
+        kernel.thread(thread).clock_reads += 1;
         match clock {
             libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE => kernel.wall(machine),
             libc::CLOCK_THREAD_CPUTIME_ID | libc::CLOCK_PROCESS_CPUTIME_ID => kernel.thread(thread).cpu_time,
             _ => kernel.now,
         }
     });
+    // So no other thread could notice such a loop.
+    assert!(with(|kernel| kernel.thread(thread).clock_reads) < CLOCK_READS_MAX, "a thread is in a busy loop");
     timespec { tv_sec: time.as_secs().cast_signed(), tv_nsec: time.subsec_nanos().into() }
 }
 

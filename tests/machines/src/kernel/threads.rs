@@ -71,6 +71,8 @@ pub(crate) struct Thread {
     /// True while it stands between two calls.
     pub(crate) is_computing: bool,
     pub(crate) cpu_time: Duration,
+    /// Since its last other call.
+    pub(crate) clock_reads: u32,
     /// An address in the stack on which it has waited last.
     pub(crate) stack: usize,
     starves_until: Duration,
@@ -103,6 +105,7 @@ impl Kernel {
             has_timed_out: false,
             is_computing: false,
             cpu_time: Duration::ZERO,
+            clock_reads: 0,
             stack: 0,
             starves_until: Duration::ZERO,
             wait: None,
