@@ -326,9 +326,11 @@ impl Partition {
             partition = %self.id, end = end.0, from = self.log.log_end_offset().0,
             "truncating the log: it differs from the leader's"
         );
-        // An empty log has no record to cut off, but still names the epoch of its last one, which the leader has refused.
+        // An empty log has no record to cut off, but still names the epoch of its last one, which the leader has refused. It
+        // begins again like a new replica, because its end may lie within a batch of the leader.
         if [self.log.log_start_offset(), self.log.log_end_offset()] == [end; 2] {
-            return self.begin_truncation(epoch, || self.log.truncate_fully_and_start_at(end), end);
+            let restart = || self.log.truncate_fully_and_start_at(Offset::ZERO);
+            return self.begin_truncation(epoch, restart, Offset::ZERO);
         }
         self.begin_truncation(epoch, || self.log.truncate_to(end), end)
     }

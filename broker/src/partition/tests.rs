@@ -297,7 +297,7 @@ fn a_follower_outside_the_isr_serves_no_consumers() {
 }
 
 /// Symptom: after an unclean election, a follower truncated its log for ever, and never joined the ISR. Cause: retention had
-/// deleted its records, so the truncation did nothing, and it named their epoch again. Fix: an empty log forgets its epoch.
+/// deleted its records, so the truncation did nothing, and it named their epoch again. Fix: an empty log begins again.
 #[test]
 fn an_empty_follower_forgets_the_epoch_that_its_leader_lacks() {
     let (mut cluster, mut node) = (Cluster::new(&[&[1, 2]], &[]), Node::start(2));
@@ -317,5 +317,5 @@ fn an_empty_follower_forgets_the_epoch_that_its_leader_lacks() {
     let truncation = partition.truncate(epoch, LeaderEpoch(0), Offset(5)).unwrap();
     node.write();
     truncation.end();
-    assert_eq!(position(), Some((Offset(2), None)));
+    assert_eq!(position(), Some((Offset::ZERO, None)));
 }
