@@ -24,6 +24,10 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(150);
 /// Longer stalls are faults: they get brokers fenced, and each new coordinator begins the sessions of lost members again.
 const HEALTHY_STALL_MAX: Duration = Duration::from_millis(100);
 const DAY: Duration = Duration::from_secs(86_400);
+/// A node notes every few days how far its stages have read. After a month without such a note, a stage can't rule out that it
+/// has missed a tombstone, and stops. So the nodes get some time for that between two jumps.
+const JUMP_MAX: Duration = Duration::from_secs(20 * 86_400);
+const TIME_BETWEEN_JUMPS: Duration = Duration::from_secs(15);
 /// More calls than these in a simulated second are a busy loop.
 const CALLS_PER_SECOND_MAX: u64 = 800_000;
 
@@ -245,10 +249,18 @@ impl World {
     ///
     /// To simulate each heartbeat of a week would take hours. So the clocks jump, as if all machines were suspended.
     fn pass_weeks(&self) {
-        let mut random = random();
-        let time = DAY * random.random_range(2..40);
+        let time = DAY * random().random_range(2..40);
+        if time > JUMP_MAX {
+            self.jump(time - JUMP_MAX);
+            eventually(&self.cluster, "the cluster does not heal after a jump", || checks::is_healed(self));
+            sleep(TIME_BETWEEN_JUMPS);
+        }
+        self.jump(time.min(JUMP_MAX));
+    }
+
+    fn jump(&self, time: Duration) {
         // The longest interval between two checks for expired things is 10 minutes.
-        let monotonic = if random.random() { time } else { Duration::from_secs(660) };
+        let monotonic = if random().random() { time } else { Duration::from_secs(660) };
         tracing::info!(?time, ?monotonic, "time passes");
         count("time: weeks passed");
         SKIPPED_SECONDS.fetch_add(monotonic.as_secs(), Relaxed);
